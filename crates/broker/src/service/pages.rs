@@ -10,8 +10,9 @@ use crate::directory::LocalReplica;
 use crate::leader_handle::LeaderHandle;
 use crate::pending::Pending;
 
-/// The maximum messages and bytes per page, regardless of the request.
-const MAX_PAGE: (u32, u64) = (1_000, 1 << 20);
+/// The maximum messages and bytes per page, regardless of the request. A session asks for up to eight
+/// runs of 256 messages at once.
+const MAX_PAGE: (u32, u64) = (2_048, 1 << 20);
 
 /// Reads a page from the local replica. Only the leader can tell whether a position that the
 /// replica has not reached exists.

@@ -4,6 +4,10 @@
 //! `Detached`. Every item is delivered through it, whether the relay or the session's pump drives
 //! it.
 
+pub mod read_ahead;
+
+use std::collections::VecDeque;
+
 use crate::end::EndReason;
 use crate::gap::{Answer, Gap, Page, Policy, Resumed};
 use crate::injected::bug;
@@ -71,8 +75,8 @@ pub struct Subscription<R> {
     policy: Policy,
     /// A gap that must be delivered before anything else.
     due: Option<Gap>,
-    /// The messages of a page that the sink has not fully accepted.
-    page: Option<(Span, R)>,
+    /// The runs of the last read that the sink has not fully accepted.
+    page: VecDeque<(Span, R)>,
     /// True once the subscription has reached the head. Only then can it count as slow.
     settled: bool,
     /// The topic's end, which may still be ahead.
@@ -86,7 +90,7 @@ impl<R> Default for Subscription<R> {
             at: Position::NONE,
             policy: Policy::default(),
             due: None,
-            page: None,
+            page: VecDeque::new(),
             settled: false,
             end: None,
         }
@@ -147,12 +151,17 @@ impl<R: Clone> Subscription<R> {
     pub fn detach(&mut self) {
         self.phase = Phase::Detached;
         self.due = None;
-        self.page = None;
+        self.drop_page();
+    }
+
+    /// Returns true if the sink has not accepted all messages of the last page.
+    pub fn has_page(&self) -> bool {
+        !self.page.is_empty()
     }
 
     /// Drops the rest of the last page, so that it is read again.
     pub fn drop_page(&mut self) {
-        self.page = None;
+        self.page = VecDeque::new();
     }
 
     /// Offers a new block from the relay. Returns true if the session's pump must be woken.
@@ -238,21 +247,26 @@ impl<R: Clone> Subscription<R> {
         drained
     }
 
-    /// Handles a page that was requested after `at()`. `run` holds its messages in delivery form.
-    pub fn on_page(&mut self, page: &Page, run: Option<(Span, R)>) -> PageOutcome {
+    /// Handles a page that was requested after `at()`. `runs` holds its messages in delivery form.
+    pub fn on_page(
+        &mut self,
+        page: &Page,
+        runs: impl IntoIterator<Item = (Span, R)>,
+    ) -> PageOutcome {
         if !self.accepts_page() {
             return PageOutcome::Nothing;
         }
         let expected = page.gap.map_or(self.at, |gap| gap.to);
-        let fits = run
-            .as_ref()
+        let runs = VecDeque::from_iter(runs);
+        let fits = runs
+            .front()
             .is_none_or(|(span, _)| span.skip(expected) == Some(0));
         if page.gap.is_some_and(|gap| gap.from != self.at) || !fits {
             return PageOutcome::Nothing;
         }
         self.due = page.gap;
-        self.page = run;
-        if self.due.is_some() || self.page.is_some() {
+        self.page = runs;
+        if self.due.is_some() || self.has_page() {
             return PageOutcome::Progress;
         }
         // The topic still does not exist, and only the shard's counter has grown.
@@ -265,16 +279,20 @@ impl<R: Clone> Subscription<R> {
     }
 
     /// Handles the messages of another reader's page, which may begin before `at()`.
-    pub fn on_shared_run(&mut self, span: Span, run: R) -> PageOutcome {
-        if !self.accepts_page() || !span.continues(self.at) {
+    pub fn on_shared_runs(&mut self, runs: impl IntoIterator<Item = (Span, R)>) -> PageOutcome {
+        let runs = VecDeque::from_iter(runs);
+        let continues = runs
+            .front()
+            .is_some_and(|(span, _)| span.continues(self.at));
+        if !self.accepts_page() || !continues {
             return PageOutcome::Nothing;
         }
-        self.page = Some((span, run));
+        self.page = runs;
         PageOutcome::Progress
     }
 
     fn accepts_page(&self) -> bool {
-        self.phase != Phase::Detached && self.page.is_none() && self.due.is_none()
+        self.phase != Phase::Detached && !self.has_page() && self.due.is_none()
     }
 
     fn write_available(&mut self, tail: &impl Follow<R>, sink: &mut impl Sink<R>) -> Drained {
@@ -293,11 +311,15 @@ impl<R: Clone> Subscription<R> {
             if self.skip_ahead(tail) {
                 continue;
             }
-            if let Some((span, run)) = self.page.take() {
+            if let Some((span, run)) = self.page.pop_front() {
                 let have = span.skip(self.at).unwrap_or(span.count);
                 if have < span.count && !self.take(&span, &run, have, sink) {
-                    self.page = Some((span, run));
+                    self.page.push_front((span, run));
                     return Drained::Blocked;
+                }
+                // An empty queue would stay allocated while the session is idle.
+                if !self.has_page() {
+                    self.drop_page();
                 }
                 continue;
             }
@@ -336,7 +358,7 @@ impl<R: Clone> Subscription<R> {
             .and_then(|last| conflate(self.at, last, self.policy.slow_lag));
         if gap.is_some() {
             self.due = gap;
-            self.page = None;
+            self.drop_page();
         }
         gap.is_some()
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use fanfare_core::gap::{Gap, GapReason, Item};
 use fanfare_core::name::TopicPattern;
+use fanfare_core::subscription::read_ahead::Size;
 
 use super::FetchedItem;
 use crate::relay::EdgeRun;
@@ -71,6 +72,16 @@ impl Wire for PollWire {
     fn queued_bytes(&self) -> usize {
         // Only sessions report their queued bytes.
         0
+    }
+
+    fn remaining(&self) -> Option<Size> {
+        // A page ends at the first item that does not fit, so that item is needed too.
+        let items = self.items.len() + self.pattern_gaps.len();
+        let rest = Size {
+            messages: self.limit.saturating_sub(items).saturating_add(1) as u64,
+            bytes: MAX_PAGE_BYTES.saturating_sub(self.bytes) as u64 + 1,
+        };
+        Some(if self.full { Size::default() } else { rest })
     }
 
     fn queue_run(&mut self, target: &Target<'_>, run: &Arc<EdgeRun>, range: Range<u32>) -> u32 {

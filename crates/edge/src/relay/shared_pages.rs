@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use fanfare_core::code::Code;
 use fanfare_core::gap::Page;
-use fanfare_core::link::Run;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::relay::{PageCache, Span, page_may_reach};
+use fanfare_core::subscription::read_ahead::{Size, split_into_runs};
 use fanfare_host::Clock;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared, WeakShared};
@@ -28,8 +28,8 @@ use crate::state::EdgeState;
 const MAX_DETOURS: usize = 2;
 
 type PageRun = fanfare_core::relay::PageRun<Arc<EdgeRun>>;
-/// A page, and the run into which its messages were moved.
-type Response = Result<(Page, Option<PageRun>), Refusal>;
+/// A page, and the runs into which its messages were moved.
+type Response = Result<(Page, Vec<PageRun>), Refusal>;
 type PendingResponse = BoxFuture<'static, Response>;
 /// The topic of a call, whether it asks the leader, and the position after which it reads.
 type CallKey = (TopicName, bool, Position);
@@ -47,10 +47,32 @@ pub(crate) enum Sharing {
 
 /// What a reader continues with.
 pub(crate) enum Loaded {
-    /// The page after its position, whose messages were moved into the run.
-    Page(Page, Option<PageRun>),
-    /// The run of another page, which may begin before its position.
-    Run(PageRun),
+    /// The page after its position, whose messages were moved into the runs.
+    Page(Page, Vec<PageRun>),
+    /// Runs of another page, the first of which may begin before its position.
+    Runs(Vec<PageRun>),
+}
+
+impl Loaded {
+    pub(crate) fn size(&self) -> Size {
+        let (Self::Page(_, runs) | Self::Runs(runs)) = self;
+        Size {
+            messages: runs.iter().map(|one| u64::from(one.span.count)).sum(),
+            bytes: runs.iter().map(|one| one.run.run().cost()).sum(),
+        }
+    }
+}
+
+/// Returns the first run, and as many more as the reader has asked for. The call of another reader may
+/// have been larger, and the rest of its page is then in the cache.
+fn up_to_size(read: &PageRead, runs: impl IntoIterator<Item = PageRun>) -> Vec<PageRun> {
+    let mut bytes = 0;
+    let fitting = runs.into_iter().take_while(|one| {
+        let is_first = bytes == 0;
+        bytes += one.run.run().cost();
+        is_first || bytes <= read.size.1
+    });
+    fitting.collect()
 }
 
 /// A call in flight. It is cancelled when its last reader has left.
@@ -148,7 +170,7 @@ impl SharedPages {
                 let mut joined = None;
                 if sharing != Sharing::Nothing && waits <= MAX_DETOURS {
                     if let Some(run) = pages.cache.get(&read.topic, at, deletion, now) {
-                        return Ok(Loaded::Run(run.clone()));
+                        return Ok(Loaded::Runs(vec![run.clone()]));
                     }
                     joined = pages.join(read, waits < MAX_DETOURS);
                 }
@@ -162,11 +184,15 @@ impl SharedPages {
             // The call may be that of a reader that began before a deletion (C36).
             let is_current =
                 |run: &PageRun| !deletion.outdates(run.last_deletion, run.span.first.before());
+            let serves = |run: &PageRun| run.serves(at, deletion);
             match response {
-                Ok((page, run)) if after == at && run.as_ref().is_none_or(is_current) => {
-                    return Ok(Loaded::Page(page, run));
+                Ok((page, runs)) if after == at && runs.first().is_none_or(is_current) => {
+                    return Ok(Loaded::Page(page, up_to_size(read, runs)));
                 }
-                Ok((_, Some(run))) if run.serves(at, deletion) => return Ok(Loaded::Run(run)),
+                Ok((_, runs)) if runs.iter().any(serves) => {
+                    let rest = runs.into_iter().skip_while(|run| !serves(run));
+                    return Ok(Loaded::Runs(up_to_size(read, rest)));
+                }
                 Err(why) if after == at => return Err(why),
                 Ok(_) | Err(_) => waits += 1,
             }
@@ -204,25 +230,29 @@ impl SharedPages {
     /// Reads a page. `listed_in` is the generation in which other readers can join the call.
     async fn call(self: Arc<Self>, read: PageRead, listed_in: Option<u64>) -> Response {
         let response = self.reading.page(&read).await.map(|mut page| {
-            let run = Run {
-                after: page.gap.map_or(read.after, |gap| gap.to),
-                messages: std::mem::take(&mut page.messages),
-            };
-            let run = Span::of(&run).map(|span| PageRun {
-                span,
-                run: Arc::new(EdgeRun::new(read.topic.clone(), run)),
-                last_deletion: page.last_deletion,
-            });
-            (page, run)
+            let after = page.gap.map_or(read.after, |gap| gap.to);
+            let runs = split_into_runs(after, std::mem::take(&mut page.messages));
+            let runs = Vec::from_iter(runs.into_iter().filter_map(|run| {
+                Some(PageRun {
+                    span: Span::of(&run)?,
+                    run: Arc::new(EdgeRun::new(read.topic.clone(), run)),
+                    last_deletion: page.last_deletion,
+                })
+            }));
+            (page, runs)
         });
         let mut pages = self.pages.lock();
         if listed_in == Some(pages.generation)
             && let Some(call) = pages.calls.remove(&call_key(&read))
             && call.keeps_page
-            && let Ok((_, Some(page))) = &response
+            && let Ok((_, runs)) = &response
         {
-            let (bytes, now) = (page.run.cost(), self.clock().now());
-            pages.cache.insert(&read.topic, page.clone(), bytes, now);
+            let now = self.clock().now();
+            for one in runs {
+                pages
+                    .cache
+                    .insert(&read.topic, one.clone(), one.run.cost(), now);
+            }
         }
         response
     }

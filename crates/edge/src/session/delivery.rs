@@ -6,7 +6,7 @@
 mod output;
 
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Waker};
 
 use fanfare_core::code::{Code, WireCode};
 use fanfare_core::cursor::Cursor;
@@ -15,6 +15,7 @@ use fanfare_core::gap::Policy;
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_core::receipt::Refusal;
+use fanfare_core::subscription::read_ahead::{ReadAhead, Stream};
 use fanfare_core::subscription::{PageOutcome, Phase};
 use fanfare_host::{Clock, Counter};
 use parking_lot::{Mutex, MutexGuard};
@@ -107,6 +108,7 @@ impl<W: Wire> Delivery<W> {
             sent,
             stuck: None,
             held: QueuedBytes::new(metrics.clone()),
+            read_ahead: ReadAhead::default(),
         };
         Arc::new(Self {
             state: Mutex::new(state),
@@ -168,12 +170,9 @@ impl<W: Wire> Delivery<W> {
                 blocked,
                 stopped,
             } = state.drain(now, &self.counts, cx.waker());
-            if let Some(want) = wanted {
-                let sub = want.sub;
-                if pager.start(want) {
-                    state.served(sub);
-                }
-            }
+            state.request_pages(now, wanted, &self.counts, pager);
+            // The same poll should get the same response, however its pages arrive.
+            let in_order = state.wire.remaining().is_some();
             let flush = state.flush(now, &self.counts);
             drop(state);
             pace.max(queued).classify_task();
@@ -185,13 +184,17 @@ impl<W: Wire> Delivery<W> {
             }
             // Pages are polled even while the wire is busy, so that a topic that needs them is not
             // starved.
-            let page = pager.poll(cx);
-            match (page, flush) {
-                (Poll::Ready((want, result)), _) => self.on_page(&want, result),
-                (Poll::Pending, Flush::Pending | Flush::Broken) => return Pumped::Blocked,
+            let pages = pager.poll(cx, in_order);
+            match flush {
+                _ if !pages.is_empty() => {
+                    for (want, result) in pages {
+                        self.on_page(&want, result);
+                    }
+                }
+                Flush::Pending | Flush::Broken => return Pumped::Blocked,
                 // The flush has made room again, and nothing else would wake the pump to use it.
-                (Poll::Pending, Flush::Clear) if blocked => {}
-                (Poll::Pending, Flush::Clear) => return Pumped::Idle,
+                Flush::Clear if blocked => {}
+                Flush::Clear => return Pumped::Idle,
             }
         }
         // Yield to other tasks, and run again afterwards.
@@ -200,7 +203,11 @@ impl<W: Wire> Delivery<W> {
     }
 
     fn on_page(&self, want: &PageWanted, result: Result<Loaded, Refusal>) {
+        let (now, size) = (self.clock.now(), result.as_ref().ok().map(Loaded::size));
         let mut state = self.state.lock();
+        state
+            .read_ahead
+            .on_response(now, Stream::Topic(want.sub), size);
         let Some(sub) = state.subs.iter_mut().find(|sub| sub.id == want.sub) else {
             return;
         };
@@ -208,10 +215,12 @@ impl<W: Wire> Delivery<W> {
             return;
         }
         let outcome = match result {
-            Ok(Loaded::Page(page, run)) => {
-                sub.core.on_page(&page, run.map(|one| (one.span, one.run)))
-            }
-            Ok(Loaded::Run(one)) => sub.core.on_shared_run(one.span, one.run),
+            Ok(Loaded::Page(page, runs)) => sub
+                .core
+                .on_page(&page, runs.into_iter().map(|one| (one.span, one.run))),
+            Ok(Loaded::Runs(runs)) => sub
+                .core
+                .on_shared_runs(runs.into_iter().map(|one| (one.span, one.run))),
             Err(refusal) if refusal.code == Code::TopicNotFound => {
                 drop(state);
                 return (self.on_lost)(want.sub, &refusal.topic(want.read.topic.clone()));

@@ -1,5 +1,7 @@
 //! The state behind a session's lock: its subscriptions, its wire, and the pump's waker.
 
+mod paging;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::Waker;
@@ -11,18 +13,15 @@ use fanfare_core::gap::LastDeletion;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::pattern;
 use fanfare_core::position::Position;
-use fanfare_core::relay::may_share_pages;
-use fanfare_core::rule::Class;
+use fanfare_core::subscription::read_ahead::ReadAhead;
 use fanfare_core::subscription::{Drained, Phase, Subscription};
 use fanfare_rpc::roster::SessionTopic;
 
 use super::backpressure::QueuedBytes;
-use super::pager::PageWanted;
 use super::patterns::Patterns;
 use super::sink::{Counts, CurrentSource, Pace, Source, Stop, WireSink};
 use super::wire::{Flush, Target, Wire};
-use crate::relay::reading::PageRead;
-use crate::relay::{self, EdgeRun, Sharing};
+use crate::relay::{self, EdgeRun};
 
 /// A subscription that is ahead of its relay for this long asks the leader.
 pub(super) const AHEAD_TIMEOUT: Duration = Duration::from_secs(2);
@@ -68,34 +67,6 @@ impl Sub {
         // Offsets of different epochs cannot be compared.
         let head = head.filter(|head| head.epoch == at.epoch)?;
         Some(head.offset.0.saturating_sub(at.offset.0))
-    }
-
-    /// Describes the page after its position.
-    fn next_page(&self) -> PageWanted {
-        let (after, mut deletion) = (self.core.at(), self.deletion);
-        let mut sharing = Sharing::OnDemand;
-        if let Source::Relay(relay) = &self.source {
-            // A deletion that has emptied the tail must outdate the shared pages too (C36).
-            deletion = std::cmp::max_by_key(relay.last_deletion(), deletion, |one| one.index);
-            if !relay.has_one_reader() {
-                sharing = Sharing::Always;
-            }
-        }
-        if !may_share_pages(after, self.source.last()) {
-            sharing = Sharing::Nothing;
-        }
-        PageWanted {
-            sub: self.id,
-            read: PageRead {
-                topic: self.topic.clone(),
-                after,
-                size: PageRead::RUN,
-                leader: self.ask_leader || self.core.policy().class == Class::Ephemeral,
-                deletion,
-            },
-            sharing,
-            pause: self.fruitless,
-        }
     }
 
     /// Borrows the subscription, its source, and a sink that writes to the wire.
@@ -194,6 +165,7 @@ pub(super) struct State<W> {
     pub(super) sent: Duration,
     pub(super) stuck: Option<Duration>,
     pub(super) held: QueuedBytes,
+    pub(super) read_ahead: ReadAhead,
 }
 
 impl<W: Wire> State<W> {
@@ -208,7 +180,8 @@ impl<W: Wire> State<W> {
             Flush::Clear | Flush::Broken => 0,
             Flush::Pending => self.wire.queued_bytes(),
         };
-        self.held.note(waiting);
+        let borrowed = usize::try_from(self.read_ahead.borrowed()).unwrap_or(usize::MAX);
+        self.held.note(waiting.saturating_add(borrowed));
         self.stuck = match (flush, moved) {
             (Flush::Clear, _) => None,
             (Flush::Pending | Flush::Broken, true) => Some(now),
@@ -388,7 +361,8 @@ impl<W: Wire> State<W> {
             .as_mut()
             .map_or((false, Pace::Idle), |patterns| {
                 patterns.goes_first = topics_first;
-                patterns.drain(&mut self.wire, &mut self.cursor, counts, waker)
+                let reads = (&mut self.read_ahead, now);
+                patterns.drain(&mut self.wire, &mut self.cursor, reads, counts, waker)
             });
         let mut result = early.unwrap_or_else(|| self.drain_topics(now, counts));
         result.blocked |= blocked;
@@ -398,7 +372,7 @@ impl<W: Wire> State<W> {
 
     pub(super) fn drain_topics(&mut self, now: Duration, counts: &Counts) -> DrainResult {
         let wants_cursor = self.wants_cursor();
-        let mut wanted: Option<PageWanted> = None;
+        let mut wanted = Vec::new();
         let (mut blocked, mut stopped) = (None, Vec::new());
         let mut pace = Pace::Idle;
         let Self {
@@ -433,16 +407,13 @@ impl<W: Wire> State<W> {
             if drained == Drained::Head && matches!(sub.source, Source::Relay(_)) {
                 pace = Pace::Live;
             }
-            let better = wanted
-                .as_ref()
-                .is_none_or(|other| other.pause && !sub.fruitless);
-            if page && better {
-                wanted = Some(sub.next_page());
+            if page {
+                wanted.push((id, sub.fruitless));
             }
         }
         // For fairness, the subscriptions that were served move behind those that were not.
         subs.rotate_left(blocked.unwrap_or(0));
-        if wanted.is_some() || blocked.is_some() {
+        if !wanted.is_empty() || blocked.is_some() {
             pace = Pace::Behind;
         }
         DrainResult {
@@ -452,19 +423,11 @@ impl<W: Wire> State<W> {
             stopped,
         }
     }
-
-    /// Moves a subscription whose page was just requested to the end of the line.
-    pub(super) fn served(&mut self, sub: u64) {
-        if let Some(at) = self.subs.iter().position(|row| row.id == sub) {
-            let row = self.subs.remove(at);
-            self.subs.push(row);
-        }
-    }
 }
 
 pub(super) struct DrainResult {
-    /// The page to request next.
-    pub(super) wanted: Option<PageWanted>,
+    /// The subscriptions that need a page, each with whether its last page was fruitless.
+    pub(super) wanted: Vec<(u64, bool)>,
     pub(super) pace: Pace,
     /// True if the wire ran out of room, so that there is more to drain after a flush.
     pub(super) blocked: bool,

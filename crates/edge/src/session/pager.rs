@@ -1,12 +1,13 @@
-//! Reads pages of history for a session's pump, one at a time.
+//! Reads pages of history for a session's pump. `core::subscription::read_ahead` decides how many.
 
+use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::Context;
 use std::time::Duration;
 
 use fanfare_core::receipt::Refusal;
 use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, MaybeDone};
 
 use crate::relay::reading::PageRead;
 use crate::relay::{Loaded, SharedPages, Sharing};
@@ -27,26 +28,28 @@ pub(crate) struct PageWanted {
 /// A request and its result.
 pub(crate) type Fetched = (PageWanted, Result<Loaded, Refusal>);
 
-/// Holds the request in flight.
+struct Request {
+    sub: u64,
+    is_retry: bool,
+    response: MaybeDone<BoxFuture<'static, Fetched>>,
+}
+
+/// Holds the requests in flight, oldest first.
 pub(crate) struct Pager {
     pages: Arc<SharedPages>,
-    running: Option<BoxFuture<'static, Fetched>>,
+    running: Vec<Request>,
 }
 
 impl Pager {
     pub(crate) fn new(pages: Arc<SharedPages>) -> Self {
         Self {
             pages,
-            running: None,
+            running: Vec::new(),
         }
     }
 
-    /// Requests a page. Returns false if another request is in flight.
-    pub(crate) fn start(&mut self, want: PageWanted) -> bool {
-        if self.running.is_some() {
-            return false;
-        }
-        let pages = Arc::clone(&self.pages);
+    pub(crate) fn start(&mut self, want: PageWanted) {
+        let (pages, sub, is_retry) = (Arc::clone(&self.pages), want.sub, want.pause);
         let page = async move {
             if want.pause {
                 pages.clock().sleep(RETRY_DELAY).await;
@@ -54,17 +57,37 @@ impl Pager {
             let result = pages.load(&want.read, want.sharing).await;
             (want, result)
         };
-        self.running = Some(page.boxed());
-        true
+        self.running.push(Request {
+            sub,
+            is_retry,
+            response: MaybeDone::Future(page.boxed()),
+        });
     }
 
-    /// Polls for the page. Also returns `Pending` if none was requested.
-    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Fetched> {
-        let Some(running) = &mut self.running else {
-            return Poll::Pending;
-        };
-        let fetched = std::task::ready!(running.poll_unpin(cx));
-        self.running = None;
-        Poll::Ready(fetched)
+    /// Cancels the requests of the subscriptions for which `is_wanted` returns false.
+    pub(crate) fn retain(&mut self, is_wanted: impl Fn(u64) -> bool) {
+        self.running.retain(|request| is_wanted(request.sub));
+    }
+
+    /// Returns the pages that have arrived, and has `cx` woken for the others. With `in_order`, a page
+    /// waits for those that were requested before it, apart from retries.
+    pub(crate) fn poll(&mut self, cx: &mut Context<'_>, in_order: bool) -> Vec<Fetched> {
+        let (mut arrived, mut must_wait) = (Vec::new(), false);
+        self.running.retain_mut(|request| {
+            if request.response.poll_unpin(cx).is_pending() || must_wait {
+                must_wait |= in_order && !request.is_retry;
+                return true;
+            }
+            arrived.extend(Pin::new(&mut request.response).take_output());
+            false
+        });
+        // An empty list would stay allocated while the session is idle.
+        if self.running.is_empty() {
+            self.running = Vec::new();
+        }
+        arrived
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -2,12 +2,14 @@
 
 use std::collections::VecDeque;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use fanfare_core::cursor::Cursor;
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::pattern::{Output, Reader};
 use fanfare_core::position::Position;
 use fanfare_core::rule::Html;
+use fanfare_core::subscription::read_ahead::{ReadAhead, Room, Size, Stream};
 use futures_util::FutureExt as _;
 
 use super::backpressure::UNCOUNTED_BYTES;
@@ -15,6 +17,7 @@ use super::sink::{Counts, Pace};
 use super::wire::{Target, Wire};
 use crate::admission;
 use crate::pattern::{Match, PatternLease, PendingPage};
+use crate::relay::reading::ReadResult as _;
 
 /// The number of items whose positions are kept for the trace.
 const RECENT_ITEMS: usize = 100;
@@ -25,7 +28,8 @@ const ITEMS_PER_CHECK: usize = 32;
 struct PatternSub {
     reader: Reader<Match>,
     lease: PatternLease,
-    page: Option<PendingPage>,
+    /// The reads in flight, oldest first.
+    pages: VecDeque<PendingPage>,
 }
 
 /// The patterns of a session that has any.
@@ -51,7 +55,7 @@ impl Patterns {
         self.subs.push(PatternSub {
             reader,
             lease,
-            page: None,
+            pages: VecDeque::new(),
         });
     }
 
@@ -66,7 +70,15 @@ impl Patterns {
     }
 
     pub(super) fn drop_pages(&mut self) {
-        self.subs.iter_mut().for_each(|sub| sub.reader.drop_page());
+        for sub in &mut self.subs {
+            sub.reader.drop_pages();
+            sub.pages = VecDeque::new();
+        }
+    }
+
+    /// See [`Reader::uses`].
+    pub(super) fn uses(&self, stream: Stream, has_arrived: bool) -> bool {
+        (self.subs.iter()).any(|sub| sub.reader.uses(stream, has_arrived))
     }
 
     pub(super) fn have_caught_up(&self, cursor: &Cursor) -> bool {
@@ -113,14 +125,17 @@ impl Patterns {
         &mut self,
         wire: &mut impl Wire,
         cursor: &mut Cursor,
+        (read_ahead, now): (&mut ReadAhead, Duration),
         counts: &Counts,
         waker: &Waker,
     ) -> (bool, Pace) {
         let (mut blocked, mut count, mut is_late) = (false, 0_usize, false);
+        // The node's total includes this session's loans only up to its last flush.
+        let (waiting, counted) = (counts.metrics.waiting.get(), read_ahead.borrowed());
         for PatternSub {
             reader,
             lease,
-            page,
+            pages,
         } in &mut self.subs
         {
             lease.register(waker);
@@ -151,24 +166,42 @@ impl Patterns {
                     }
                     sent
                 });
-                if let Some((request, is_retry)) = reader.next_request(cursor, &followed) {
-                    *page = Some(lease.read_page(request, is_retry));
+                read_ahead.retain(now, |stream, has_arrived| {
+                    !reader.owns(stream) || reader.uses(stream, has_arrived)
+                });
+                let waiting = (waiting + read_ahead.borrowed()).saturating_sub(counted);
+                let mut room = Room::new(waiting, counts.waiting, wire.remaining());
+                let mut lend = |demand| read_ahead.lend(now, demand, &mut room);
+                while let Some((request, is_retry)) =
+                    reader.next_request(cursor, &followed, &mut lend)
+                {
+                    pages.push_back(lease.read_page(request, is_retry));
                 }
                 drop(followed);
-                let polled = page
-                    .as_mut()
-                    .map(|page| page.poll_unpin(&mut Context::from_waker(waker)));
-                let Some(Poll::Ready(result)) = polled else {
+                let (Some(stream), Some(page)) = (reader.awaited(), pages.front_mut()) else {
                     break;
                 };
-                *page = None;
-                reader.on_page(cursor, result.ok().flatten());
+                let Poll::Ready(result) = page.poll_unpin(&mut Context::from_waker(waker)) else {
+                    break;
+                };
+                pages.pop_front();
+                // An empty queue would stay allocated while the session is idle.
+                if pages.is_empty() {
+                    *pages = VecDeque::new();
+                }
+                let matches = result.ok().flatten();
+                let size = matches.as_ref().map(|page| Size {
+                    messages: page.items.len() as u64,
+                    bytes: page.bytes(),
+                });
+                read_ahead.on_response(now, stream, size);
+                reader.on_page(cursor, matches);
             }
         }
         if count > 0 {
             self.subs.rotate_left(1);
         }
-        let is_behind = blocked || self.subs.iter().any(|sub| sub.page.is_some());
+        let is_behind = blocked || self.subs.iter().any(|sub| !sub.pages.is_empty());
         let pace = match is_behind {
             true => Pace::Behind,
             false if self.is_behind || count > 0 => Pace::Live,

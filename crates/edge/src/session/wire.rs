@@ -8,6 +8,7 @@ use fanfare_core::gap::{Gap, GapReason};
 use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::position::Position;
 use fanfare_core::rule::Html;
+use fanfare_core::subscription::read_ahead::Size;
 
 use super::event::Event;
 use crate::relay::{EdgeRun, Filter};
@@ -94,6 +95,11 @@ pub trait Wire: Send + 'static {
 
     /// Returns the number of queued bytes.
     fn queued_bytes(&self) -> usize;
+
+    /// Returns how much more the wire can ever use, if it ends when it is full, as that of a poll does.
+    fn remaining(&self) -> Option<Size> {
+        None
+    }
 
     /// Returns true if the transport's task should be woken although nothing is queued. A poll uses
     /// this to complete at its first item.

@@ -4,24 +4,17 @@
 //! A *repair* or a restore gives a shard a new log, which reuses indexes. A *short poll* returns the existing
 //! matches without waiting. A *sink* is the callback that passes items to the session.
 
+mod pages;
+
 use std::collections::VecDeque;
 
 use super::followed::FollowedPatterns;
 use super::tail::ShardTail;
 use crate::cursor::{Cursor, ItemKey, Mark, PatternPlace};
 use crate::gap::GapReason;
-use crate::id::ShardId;
 use crate::injected::bug;
-use crate::link::Run;
 use crate::name::TopicPattern;
-use crate::pattern_link::{MatchRequest, Matched, Matches, ShardPlace};
-
-/// A reader requests about this many pages from one shard before it moves to the next shard. A replica can
-/// resume its search for matches from the previous page, but remembers only a few searches.
-const PAGES_PER_TURN: u64 = 16;
-/// While other shards need pages too, only one in this many requests retries a shard whose last
-/// read failed.
-const PAGES_PER_RETRY: u64 = 256;
+use crate::pattern_link::{Matched, ShardPlace};
 
 /// What a reader passes to its client.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +40,8 @@ struct ShardState {
     verified: bool,
     /// True if the last read failed or made no progress.
     failed: bool,
+    /// True if the last page did not reach the end of the replica's search.
+    has_more: bool,
     /// The reason of the last gap sent for the whole pattern, and this shard's head when the gap was sent.
     /// The field suppresses duplicate gaps until the shard's next match is delivered.
     reported: Option<(GapReason, u64)>,
@@ -67,8 +62,8 @@ pub struct Reader<T> {
     /// The start of this cluster's logs. A client whose cursor is from another cluster gets a gap and
     /// restarts here. The field is `None` once the cursor is known to belong to this cluster.
     origin: Option<PatternPlace>,
-    /// The shard whose page is being read.
-    reading: Option<usize>,
+    /// The shards whose pages are being read. The pages are delivered in this order.
+    reading: VecDeque<usize>,
     page: Option<Box<Page<T>>>,
     /// The shard at which the round-robin choice of the next page's shard begins.
     turn: usize,
@@ -94,7 +89,7 @@ impl<T: From<Matched>> Reader<T> {
             shards: vec![ShardState::default(); origin.marks.len()],
             goal,
             origin: Some(origin),
-            reading: None,
+            reading: VecDeque::new(),
             page: None,
             turn,
             pages: 0,
@@ -114,9 +109,10 @@ impl<T: From<Matched>> Reader<T> {
         &self.pattern
     }
 
-    /// Drops the undelivered items of the last page, so that the reader requests them again.
-    pub fn drop_page(&mut self) {
-        self.page = None;
+    /// Drops the undelivered items of the last page and forgets the pending requests, so that the reader
+    /// requests their items again.
+    pub fn drop_pages(&mut self) {
+        (self.page, self.reading) = (None, VecDeque::new());
     }
 
     /// Offers `sink` each available item, with the cursor that resumes after the item. Returns
@@ -253,7 +249,7 @@ impl<T: From<Matched>> Reader<T> {
         let mut pending = Vec::new();
         let marks = cursor.marks_mut(&self.pattern).iter_mut();
         for (shard, (mark, tail)) in marks.zip(followed.tails(self.number)).enumerate() {
-            if self.reading == Some(shard) || !tail.covers(mark) {
+            if self.reading.contains(&shard) || !tail.covers(mark) {
                 continue;
             }
             self.shards[shard].verified = true;
@@ -344,7 +340,7 @@ impl<T: From<Matched>> Reader<T> {
 
     /// Returns true if the reader needs no page.
     pub fn has_caught_up(&self, cursor: &Cursor, followed: &FollowedPatterns<T>) -> bool {
-        let is_busy = self.origin.is_some() || self.reading.is_some() || self.page.is_some();
+        let is_busy = self.origin.is_some() || !self.reading.is_empty() || self.page.is_some();
         !is_busy && !self.has_unreported_repair() && self.behind(cursor, followed).next().is_none()
     }
 
@@ -370,116 +366,6 @@ impl<T: From<Matched>> Reader<T> {
             tail.items.len() - tail.items.partition_point(|one| mark.has_passed(one.key))
         });
         lags.sum::<usize>() as u64
-    }
-
-    /// Returns the request for the next page, and whether the request retries a failed read. The
-    /// caller must pass the response to [`on_page`](Self::on_page).
-    pub fn next_request(
-        &mut self,
-        cursor: &Cursor,
-        followed: &FollowedPatterns<T>,
-    ) -> Option<(MatchRequest, bool)> {
-        if self.reading.is_some() || self.page.is_some() {
-            return None;
-        }
-        let count = self.shards.len();
-        let is_retry_due = (self.pages + 1).is_multiple_of(PAGES_PER_RETRY);
-        let (shard, mark) = self.behind(cursor, followed).min_by_key(|(shard, mark)| {
-            // Prefer a shard in which the subscriber has stopped in the middle of a log entry. Finishing
-            // the entry shortens the cursor, which until then must also name the last match received.
-            let is_urgent = mark.inside.is_some() && !self.shards[*shard].failed;
-            let must_wait = self.shards[*shard].failed != is_retry_due;
-            (
-                must_wait,
-                !self.awaits_seam(*shard, *mark, followed),
-                !is_urgent,
-                (shard + count - self.turn % count) % count,
-            )
-        })?;
-        (self.reading, self.turn) = (Some(shard), shard + 1);
-        self.pages += 1;
-        let head = self.head(shard, followed);
-        let request = MatchRequest {
-            shard: ShardId(shard as u32),
-            pattern: self.pattern.clone(),
-            after: mark.place,
-            until: None,
-            // Require the replica to have applied the log up to the shard's head, because a replica that is
-            // behind may still have a deleted message (C36).
-            min_index: if head.repaired == mark.place.repaired {
-                head.index
-            } else {
-                0
-            },
-            limit: Run::MAX_MESSAGES as u32,
-            bytes: Run::MAX_BYTES,
-            replay: cursor
-                .pattern(&self.pattern)
-                .and_then(|place| place.replay_of(shard)),
-        };
-        Some((request, self.shards[shard].failed))
-    }
-
-    /// Handles the response to the last request for a page. `matches` is `None` if no replica could
-    /// serve the request.
-    pub fn on_page(&mut self, cursor: &Cursor, matches: Option<Matches>) {
-        let (Some(shard), Some(place)) = (self.reading.take(), cursor.pattern(&self.pattern))
-        else {
-            return;
-        };
-        let (state, mark) = (&mut self.shards[shard], place.marks[shard]);
-        let Some(matches) = matches else {
-            state.failed = true;
-            return;
-        };
-        state.failed = state.verified && !matches.more && matches.through == mark.place;
-        state.verified = true;
-        let is_searching = matches.through.order() == mark.place.order();
-        if matches.more && (is_searching || !self.pages.is_multiple_of(PAGES_PER_TURN)) {
-            self.turn = shard;
-        }
-        // Check whether a repair has replaced the shard's log since the mark. A `data_loss` gap alone does
-        // not prove a repair, because a damaged record causes the same gap.
-        let is_other_log = matches.through.repaired != mark.place.repaired;
-        if is_other_log && matches.gap == Some(GapReason::DataLoss) {
-            state.after_repair = Some(mark.after_repair(matches.through));
-            return;
-        }
-        // If the shard has a new log or the cursor was ahead of the log, the entry at which the reader had
-        // stopped does not exist. Forget which of that entry's matches the reader had received.
-        let is_reset = is_other_log || matches.gap == Some(GapReason::PositionAhead);
-        let (replay, read_at) = (place.replay_of(shard), matches.read_at);
-        let restrict = |at| replay.map_or(at, |replay| replay.baseline.restrict(at, read_at));
-        let end = Mark::new(restrict(matches.through), mark.inside.filter(|_| !is_reset));
-        // Skip the page's gap if an earlier gap with the same reason covers it. After a client's long
-        // absence every shard reports a gap, but the client needs to reload its state only once.
-        let is_new = |reason: &GapReason| {
-            state
-                .reported
-                .is_none_or(|(sent, head)| sent != *reason || matches.read_at > head)
-        };
-        let gap = matches.gap.filter(is_new);
-        let mut outputs: VecDeque<_> = gap
-            .map(|reason| (Output::Gap(reason), end))
-            .into_iter()
-            .collect();
-        let places = matches
-            .places(mark.place)
-            .into_iter()
-            .skip(1)
-            .chain([matches.through])
-            .map(restrict);
-        for (matched, next) in matches.items.into_iter().zip(places) {
-            let key = matched.order();
-            if !mark.has_passed(key) {
-                outputs.push_back((Output::Match(matched.into()), mark_after(key, next)));
-            }
-        }
-        self.page = Some(Box::new(Page {
-            shard,
-            outputs,
-            end,
-        }));
     }
 }
 

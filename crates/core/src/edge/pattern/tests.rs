@@ -16,6 +16,7 @@ use crate::pattern_link::{
     Followed, MatchRequest, Matched, MatchedItem, Matches, PatternRun, ShardPlace,
 };
 use crate::position::Position;
+use crate::subscription::read_ahead::{Demand, Size};
 use crate::testing::{message, topic};
 
 const NOW: Duration = Duration::ZERO;
@@ -27,6 +28,10 @@ fn place(index: u64) -> ShardPlace {
         index,
         ..ShardPlace::default()
     }
+}
+
+fn one_page(_: Demand) -> Option<Size> {
+    Some(Size::PAGE)
 }
 
 fn origin() -> PatternPlace {
@@ -137,7 +142,10 @@ impl World {
                     });
                     true
                 });
-            let Some((request, _)) = self.reader.next_request(&self.cursor, &self.followed) else {
+            let Some((request, _)) =
+                self.reader
+                    .next_request(&self.cursor, &self.followed, one_page)
+            else {
                 return;
             };
             self.pages += 1;
@@ -275,7 +283,7 @@ fn a_reader_stays_with_a_shard_unless_it_fails() {
                 .drain(&mut world.cursor, &world.followed, |_, _| true);
             let (request, _) = world
                 .reader
-                .next_request(&world.cursor, &world.followed)
+                .next_request(&world.cursor, &world.followed, one_page)
                 .unwrap();
             assert_eq!(request.shard, ShardId(shard));
             let page = (!fails || shard == 1).then(|| world.page(&request));
@@ -314,7 +322,7 @@ fn read_after_restore(world: &mut World, failing_shard: Option<u32>) -> Vec<Outp
             });
             true
         });
-        let Some((request, _)) = world.reader.next_request(cursor, followed) else {
+        let Some((request, _)) = world.reader.next_request(cursor, followed, one_page) else {
             break;
         };
         let mut page = world.page(&request);
@@ -358,7 +366,7 @@ fn a_damaged_record_repeats_no_part_of_an_entry() {
     world.reconnect();
     let (reader, cursor, followed) = (&mut world.reader, &mut world.cursor, &world.followed);
     reader.drain(cursor, followed, |_, _| true);
-    let (request, _) = reader.next_request(cursor, followed).unwrap();
+    let (request, _) = reader.next_request(cursor, followed, one_page).unwrap();
     let gap = Matches::pattern_gap(GapReason::DataLoss, request.after, 2);
     reader.on_page(cursor, Some(gap));
     reader.drain(cursor, followed, |_, _| true);

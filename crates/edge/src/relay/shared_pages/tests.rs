@@ -48,10 +48,9 @@ async fn load(
         deletion,
     };
     let pages = fixture.sessions().relays().pages();
-    Ok(match pages.load(&read, Sharing::Always).await? {
-        Loaded::Page(_, page) => page.unwrap().run,
-        Loaded::Run(page) => page.run,
-    })
+    let (Loaded::Page(_, mut runs) | Loaded::Runs(mut runs)) =
+        pages.load(&read, Sharing::Always).await?;
+    Ok(runs.remove(0).run)
 }
 
 #[tokio::test(start_paused = true)]

@@ -327,6 +327,8 @@ impl<W: Wire> SessionOutput for Delivery<W> {
         state.subs.iter_mut().for_each(|sub| sub.core.drop_page());
         if let Some(patterns) = &mut state.patterns {
             patterns.drop_pages();
+            // The cancelled reads would have woken the pump.
+            self.settle(state, true);
         }
     }
 

@@ -3,16 +3,16 @@
 
 mod leaders;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use super::place;
+use super::{one_page, place};
 use crate::cursor::{Cursor, PatternPlace};
 use crate::id::{ClusterId, NodeId, ShardId};
 use crate::link::Redirect;
 use crate::name::TopicPattern;
 use crate::pattern::{FollowedPatterns, Leases, Output, Reader};
-use crate::pattern_link::{Matched, MatchedItem};
+use crate::pattern_link::{Matched, MatchedItem, Matches};
 use leaders::{Leaders, NODES, Rng, SHARDS};
 
 const SEEDS: u64 = 120;
@@ -32,6 +32,8 @@ struct Session {
     start: Cursor,
     cursor: Cursor,
     reader: Reader<Matched>,
+    /// The responses that the reader has not taken yet.
+    pages: VecDeque<Matches>,
     is_awake: bool,
     received: Vec<Matched>,
     /// How often it was woken or has read a page.
@@ -45,6 +47,7 @@ impl Session {
             start: cursor.clone(),
             cursor,
             reader: Reader::new(pattern.clone(), number, origin, None, 0),
+            pages: VecDeque::new(),
             is_awake: true,
             received: Vec::new(),
             work: 0,
@@ -65,11 +68,14 @@ impl Session {
             if !has_all {
                 return;
             }
-            let request = self.reader.next_request(&self.cursor, edge);
-            self.is_awake = request.is_some();
-            if let Some((request, _)) = request {
+            while let Some((request, _)) = self.reader.next_request(&self.cursor, edge, one_page) {
                 self.work += 1;
-                (self.reader).on_page(&self.cursor, Some(leaders.page(&request)));
+                self.pages.push_back(leaders.page(&request));
+            }
+            let page = self.pages.pop_front();
+            self.is_awake = page.is_some();
+            if page.is_some() {
+                self.reader.on_page(&self.cursor, page);
             }
         }
     }
