@@ -15,7 +15,6 @@ use super::prepare::{Prepared, Start, attach_at};
 use super::wire::Wire;
 use crate::Edge;
 use crate::auth::Principal;
-use crate::state::EdgeState;
 
 /// Controls an interactive session, but does not keep it open.
 ///
@@ -84,7 +83,7 @@ impl<W: Wire> Control<W> {
                 self.refused(Some(&topic), why);
                 // The clients of adapters retry on the same connection, so only its end moves them.
                 if why.code == Code::NotReady {
-                    self.depend_on(&common.state, &topic);
+                    self.handle.stats.depend_on(&common.state.directory, &topic);
                 }
             })?;
         let attached = Box::new(attached);
@@ -98,13 +97,7 @@ impl<W: Wire> Control<W> {
     /// session then ends if only other nodes can read them.
     pub fn depend_on_members(&self, edge: &Edge, topic: &TopicName) {
         if let Some(members) = topic.members() {
-            self.depend_on(edge.state(), &members);
-        }
-    }
-
-    fn depend_on(&self, state: &EdgeState, topic: &TopicName) {
-        if let Some(shard) = state.directory.shard_of(topic) {
-            self.handle.stats.add_other_shard(shard);
+            self.handle.stats.depend_on(edge.directory(), &members);
         }
     }
 

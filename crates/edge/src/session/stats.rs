@@ -16,6 +16,7 @@ use tokio::sync::Notify;
 use super::opening::Opening;
 use crate::auth::client::{Client, agent_of};
 use crate::config::EdgeDeps;
+use crate::directory::Directory;
 use crate::limits::admission::SubjectSlot;
 use crate::metrics::Metrics;
 use crate::publish::publishers::PublisherId;
@@ -64,7 +65,7 @@ pub(crate) struct SessionStats {
 struct Labels {
     name: Option<Arc<str>>,
     joins: Box<[TopicName]>,
-    /// The shards that an adapter needs for its client, without a subscription in them.
+    /// The shards that the client has needed without a subscription in them.
     other_shards: Box<[ShardId]>,
 }
 
@@ -192,7 +193,11 @@ impl SessionStats {
         self.labels.lock().other_shards.to_vec()
     }
 
-    pub(super) fn add_other_shard(&self, shard: ShardId) {
+    /// Makes the session end if only other nodes can serve the topic's shard.
+    pub(super) fn depend_on(&self, directory: &Directory, topic: &TopicName) {
+        let Some(shard) = directory.shard_of(topic) else {
+            return;
+        };
         let shards = &mut self.labels.lock().other_shards;
         if !shards.contains(&shard) {
             *shards = shards.iter().copied().chain([shard]).collect();

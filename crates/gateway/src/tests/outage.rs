@@ -1,5 +1,7 @@
 //! A node that cannot serve a topic sends its clients to other nodes.
 
+use fanfare_core::code::Code;
+
 use super::*;
 
 #[tokio::test(start_paused = true)]
@@ -29,6 +31,21 @@ async fn the_websockets_of_a_subscriber_and_of_a_member_are_closed() {
     assert_eq!(subscriber.ending().await, ("not_ready", 4100));
     assert_eq!(member.ending().await, ("not_ready", 4100));
     drop((subscriber, member));
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_websocket_of_a_publisher_is_closed_if_its_messages_find_no_leader() {
+    let fixture = Fixture::start().await;
+    fixture.allow_waiting(9);
+    let mut publisher = Socket::greeted(&fixture, HELLO).await;
+    fixture.cut_off(&["news"]);
+    fixture.refuse_with(Code::NoQuorum);
+    let draft = r#"{"type":"publish","id":1,"topic":"news","data":"1"}"#;
+    publisher.send_json(draft).await;
+    assert_eq!(publisher.error().await.0, Some(1));
+    assert_eq!(publisher.ending().await, ("not_ready", 4100));
+    drop(publisher);
     fixture.close().await;
 }
 

@@ -110,7 +110,15 @@ impl State {
     pub(super) fn published(&mut self, id: u64, result: Result<Receipt, Refusal>) {
         match result {
             Ok(receipt) => self.respond(Some(id), Event::Published { id, receipt }),
-            Err(refusal) => self.refuse(Some(id), refusal),
+            Err(refusal) => {
+                // Libraries repeat these on the same connection, so only its end moves them.
+                if matches!(refusal.code, Code::NoQuorum | Code::OutcomeUnknown)
+                    && let Some(topic) = &refusal.topic
+                {
+                    self.stats.depend_on(&self.common.state.directory, topic);
+                }
+                self.refuse(Some(id), refusal);
+            }
         }
     }
 }
