@@ -1,5 +1,7 @@
 //! Scenarios for leadership under link and node failures.
 
+mod stranded;
+
 use std::sync::Arc;
 use std::time::Duration;
 
