@@ -7,7 +7,6 @@ pub mod holds;
 pub mod keeper;
 pub mod long_tag;
 pub mod measurement;
-pub mod outage;
 pub mod overload;
 pub mod pattern;
 pub mod publishing;

@@ -8,6 +8,7 @@ pub mod fitness;
 pub mod grant;
 pub mod lost_shard;
 pub mod old_cluster;
+pub mod outage;
 pub mod pause;
 pub mod placement;
 pub mod readiness;
