@@ -112,6 +112,7 @@ impl ContractChecker {
                 | Event::Sample { .. }
                 | Event::Final { .. }
                 | Event::Posted { .. }
+                | Event::PostedLoss
         );
         if !run {
             self.end = self.end.max(line.t);
@@ -216,6 +217,7 @@ impl ContractChecker {
             | Event::Trouble { .. }
             | Event::EndRule { .. }
             | Event::FollowsEnds { .. }
+            | Event::PostedLoss
             | Event::Ended { .. }
             | Event::Removes { .. } => {}
         }

@@ -214,6 +214,8 @@ pub enum Event {
         /// Whether the response has a 2xx status.
         accepted: bool,
     },
+    /// The writer is a hook, and has accepted the `data_loss` gap of a whole shard.
+    PostedLoss,
     /// From now on, the topics with this prefix have the rule `end_after`. The last message of an
     /// abandoned one is recorded with an empty `draft`.
     EndRule { prefix: String, after_ms: u64 },

@@ -1,5 +1,6 @@
 //! The JSON body of a request to a webhook (docs/webhooks.md).
 
+use fanfare_types::gap::GapReason;
 use fanfare_types::outbound::HookBody;
 
 use crate::json::{
@@ -10,7 +11,7 @@ use crate::json::{
 pub fn body(hook: &str, body: &HookBody, wall_ms: u64) -> Vec<u8> {
     let first = match body {
         HookBody::Items { messages, .. } => messages.first(),
-        HookBody::Lost { .. } => None,
+        HookBody::Lost { .. } | HookBody::Repaired { .. } => None,
     };
     let mut out = Vec::with_capacity(512);
     put_begin(&mut out, "items", None);
@@ -47,6 +48,11 @@ fn put_items(out: &mut Vec<u8>, body: &HookBody) {
             put_begin(out, "gap", None);
             Reason::from(*reason).put(out);
             put_number(out, "missed", *missed);
+            out.push(b'}');
+        }
+        HookBody::Repaired { .. } => {
+            put_begin(out, "gap", None);
+            Reason::from(GapReason::DataLoss).put(out);
             out.push(b'}');
         }
     }

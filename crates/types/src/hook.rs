@@ -5,6 +5,7 @@ pub mod retention;
 
 use std::collections::BTreeMap;
 
+use crate::id::ShardId;
 use crate::level::ACCESS_RECORDS;
 use crate::name::{TopicName, TopicPattern};
 use crate::secret::Secret;
@@ -35,6 +36,18 @@ impl HookFilter {
     /// Returns true if the hook receives the last message of a topic, and no other.
     pub fn reads_only_end(&self, topic: &TopicName) -> bool {
         self.ends.iter().any(|pattern| pattern.matches(topic)) && !self.reads(topic)
+    }
+
+    /// Returns true if the hook may receive messages from this one of `shards` shards. Only a hook
+    /// without wildcards can be limited to some shards.
+    pub fn may_read_shard(&self, shard: ShardId, shards: u32) -> bool {
+        let topics = self
+            .topics
+            .iter()
+            .chain(&self.ends)
+            .map(TopicPattern::topic);
+        let events = (self.presence.iter()).map(|room| room.topic()?.events());
+        (topics.chain(events)).any(|topic| topic.is_none_or(|topic| topic.shard(shards) == shard))
     }
 
     /// Returns true if the hook receives the presence events of a room.

@@ -17,10 +17,11 @@
 //! | 10 | webhooks, presence events, push devices and `push_after`, the outbox |
 //! | 11 | lifting revocations, removing devices, trimming on request, healing rows in place, raising `retain_last` for stored messages, shrinking through an offset, the rule `inherit`, zones, sharing pools by prefix, quotas, revoking and erasing tenants, the seams of repairs, snapshots of a cluster, the hold, topics that end, state, the grant `author`, key hashes without trace tags, more keys in each of few shards, member data above 1 KiB |
 //! | 12 | state in topics that end, replays of patterns, quota that deletions free, marks of trimmed messages that were deleted, deadlines that outlast their rule, reports of refused writers, deleting forgotten topics by prefix, announcements that trim nothing, the owner of the outbox |
+//! | 13 | the gap that tells a hook of a repair |
 
 /// The highest level that this code supports. New clusters start at it, and `cluster upgrade`
 /// raises the level to it.
-pub const KNOWN: u32 = 12;
+pub const KNOWN: u32 = 13;
 
 /// From this level, a snapshot may replace the log. Older binaries cannot receive snapshots, so
 /// until then the logs must keep every entry that their replicas lack.
@@ -190,3 +191,6 @@ pub const AUDIT_REPLAY: u32 = 12;
 /// From this level, the resumes of sessions share calls. An older leader would let one slow resume delay
 /// all others of its call.
 pub const SHARED_RESUMES: u32 = 12;
+
+/// From this level, a repair leaves each hook a `data_loss` gap without a topic (H1).
+pub const HOOK_REPAIRS: u32 = 13;

@@ -44,6 +44,12 @@ pub enum HookBody {
         /// All messages that the shard has lost for this hook and reason, which identifies the gap.
         total: u64,
     },
+    /// A `data_loss` gap without a topic: the shard continues from a copy that may lack messages.
+    Repaired {
+        shard: ShardId,
+        /// The shard's epoch counter at that repair, which identifies the gap.
+        counter: u64,
+    },
 }
 
 impl HookRequest {
@@ -76,6 +82,7 @@ impl HookRequest {
                 let has_ended = *reason == GapReason::EpochChanged;
                 format!("$lost {shard} {has_ended} {missed} {total}")
             }
+            HookBody::Repaired { shard, counter } => format!("$repaired {shard} {counter}"),
         };
         let hash = Sha256::digest(format!("{} {} {items}", self.id.0, self.hook.name));
         let half = u128::from_be_bytes(std::array::from_fn(|at| hash[at]));

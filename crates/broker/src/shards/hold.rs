@@ -59,11 +59,16 @@ impl State {
         // The copy may be from the moment before the shard followed its cluster to this level.
         let level = deps.view().level;
         let raise = (local.replica.read().level() < level).then_some(Command::SetLevel(level));
+        // A hook that the copy does not know yet would miss the gap of the repair.
+        let hooks = deps.view().hooks.table();
+        let hooks = (local.replica.read().hooks().version < hooks.version)
+            .then_some(Command::SetHooks(hooks));
         let silence = (level >= AUDIT_REPLAY && local.replica.read().device_count() > 0)
             .then(|| Command::SetDevices(vec![DeviceChange::Silence { seconds }]));
         self.shared.spawn(async move {
             for command in raise
                 .into_iter()
+                .chain(hooks)
                 .chain(silence)
                 .chain([Command::Repair { seconds }])
             {

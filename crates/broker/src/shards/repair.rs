@@ -47,15 +47,22 @@ pub(super) async fn create_repaired_replica(
     let replica = Arc::new(Replica::new(shards, keys, &shared.storage));
     let machine = ShardMachine::new(&shared.deps.barriers, (shard, to), Arc::clone(&replica));
     let wall_ms = shared.deps.groups.clock.wall_ms();
+    let view = shared.deps.view();
     // This is the new group's first entry, so that subscribers are notified of the loss.
     let repair = move |machine: &mut ShardMachine, at: LogPosition| {
-        let command = replica.read().next_repair(wall_ms);
-        let entry = Entry {
-            running_ms: 0,
-            command,
-        };
         machine.salvage_rows()?;
-        machine.apply(at, Some(&entry));
+        let mut apply = |command| {
+            let entry = Entry {
+                running_ms: 0,
+                command,
+            };
+            machine.apply(at, Some(&entry));
+        };
+        // The other replicas get the result as a snapshot, so these commands can share one position.
+        let updates = replica.read().before_repair(view.level, view.hooks.table());
+        updates.into_iter().for_each(&mut apply);
+        let command = replica.read().next_repair(wall_ms);
+        apply(command);
         Ok(to)
     };
     let entries = Arc::new(EntryCodec);

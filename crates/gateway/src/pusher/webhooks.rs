@@ -88,7 +88,13 @@ impl Webhooks {
                 "a storage node has no `webhook_url` for the Pusher app `{app_id}`: give all nodes the same settings"
             ));
         };
-        // Pusher has no event for a gap. The hook's status counts what was missed.
+        // Pusher has no event for a gap. The hook's status counts what was missed, if the number is known.
+        if let HookBody::Repaired { shard, .. } = body {
+            tracing::warn!(
+                app = app_id, %shard,
+                "a shard has lost data, so Pusher webhooks may be missing: reload the channels and their users"
+            );
+        }
         let HookBody::Items {
             topic, messages, ..
         } = body

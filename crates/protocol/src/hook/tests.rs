@@ -17,3 +17,10 @@ fn a_gap_without_a_topic_has_the_time_of_sending() {
     );
     assert_eq!(str::from_utf8(&body("orders", &lost, 1_500)), Ok(expected));
 }
+
+#[test]
+fn the_gap_of_a_repair_has_only_its_reason() {
+    let (shard, counter) = (ShardId(0), 9);
+    let body = body("orders", &HookBody::Repaired { shard, counter }, 0);
+    assert!(body.ends_with(br#""items":[{"type":"gap","reason":"data_loss"}]}"#));
+}

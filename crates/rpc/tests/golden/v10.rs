@@ -53,6 +53,7 @@ fn advance() -> Command {
     let losses = Losses {
         ended: 1,
         over_limit: 2,
+        repaired: 0,
     };
     Command::Advance(vec![
         Advance::Hook {

@@ -98,6 +98,8 @@ fn clients_continue_after_the_restore_of_a_snapshot_taken_under_faults() {
         let is_loss =
             |event: &Event| matches!(event, Event::Gap { reason, .. } if reason == "data_loss");
         ensure!(world.events.count(is_loss) > 0, "no reader has continued");
+        let is_posted = |event: &Event| matches!(event, Event::PostedLoss);
+        world.until("a hook's gap", |world| world.events.count(is_posted) > 0)?;
         Ok(())
     });
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use fanfare_checker::{Event, PostedItem, hash};
 use fanfare_client::Position;
@@ -18,7 +18,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use parking_lot::Mutex;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -97,6 +97,9 @@ impl Endpoint {
     }
 
     fn record(&self, reader: &str, mut items: Vec<Item>, accepted: bool) {
+        if accepted && items.is_empty() {
+            self.env.events.record(reader, Event::PostedLoss);
+        }
         if !accepted {
             // Only the first item must follow one that was accepted.
             items.truncate(1);
@@ -123,7 +126,7 @@ impl Endpoint {
         }
     }
 
-    /// Returns the name of a request's hook or device, and its items.
+    /// Returns the name of a request's hook or device, and its items. The gap of a whole shard has none.
     fn parse(&self, body: &[u8]) -> Result<(String, Vec<Item>)> {
         let body: Value = serde_json::from_slice(body)?;
         if let Some(message) = body.get("message") {
@@ -132,7 +135,11 @@ impl Endpoint {
             let items = vec![(topic, at, PostedItem::Notification)];
             return Ok((text(message, "token")?, items));
         }
+        if body["items"] == json!([{ "type": "gap", "reason": "data_loss" }]) {
+            return Ok((text(&body, "hook")?, Vec::new()));
+        }
         let items = body["items"].as_array().context("there are no items")?;
+        ensure!(!items.is_empty(), "the list of items is empty");
         let items: Result<_> = items.iter().map(|item| self.parse_item(item)).collect();
         Ok((text(&body, "hook")?, items?))
     }

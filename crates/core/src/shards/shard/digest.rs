@@ -286,6 +286,8 @@ impl Digest {
             } => {
                 self.numbers([2, hook.0, *missed, lost.ended, lost.over_limit]);
                 self.numbers([reported.ended, reported.over_limit]);
+                self.number_if_set(lost.repaired);
+                self.number_if_set(reported.repaired);
             }
             OutboundRow::HookCursor {
                 hook,

@@ -20,10 +20,11 @@ mod rooms;
 pub use hooks::HookBacklog;
 
 use super::outbound_rows::OutboundRow;
-use super::{Advance, Applying, Shard};
+use super::{Advance, Applying, Command, Shard};
 use crate::fence::Fence;
 use crate::hook::HookTable;
 use crate::injected::bug;
+use crate::level::HOOK_REPAIRS;
 use crate::message::Message;
 use crate::name::TopicName;
 use crate::position::Epoch;
@@ -138,6 +139,26 @@ impl Shard {
         self.outbound.outbox.fence = Fence::default();
     }
 
+    /// Leaves each hook a gap for the repair that was just recorded. The cursors do not suffice, because
+    /// the copy has none for a topic whose undelivered messages were all lost.
+    pub(super) fn tell_hooks_of_repair(&mut self) {
+        if self.header.level >= HOOK_REPAIRS {
+            self.outbound.hooks.note_repair(self.header.repaired);
+        }
+    }
+
+    /// Returns the commands that must precede the repair of a copy, so that the hooks get its gap even if
+    /// the copy is older than they are. `level` and `hooks` are those of the cluster.
+    pub fn before_repair(&self, level: u32, hooks: HookTable) -> Vec<Command> {
+        // A copy that still keeps its history in memory is converted only by a running leader.
+        if level < HOOK_REPAIRS || !self.is_paged() {
+            return Vec::new();
+        }
+        let raise = (self.level() < level).then_some(Command::SetLevel(level));
+        let update = (self.hooks().version < hooks.version).then_some(Command::SetHooks(hooks));
+        raise.into_iter().chain(update).collect()
+    }
+
     /// Adds a new message to the backlogs of the webhooks and push devices that follow its topic.
     pub(super) fn note_message(
         &mut self,
@@ -156,7 +177,7 @@ impl Shard {
         }
     }
 
-    /// Applies [`Command::SetHooks`](super::Command::SetHooks).
+    /// Applies [`Command::SetHooks`].
     pub(super) fn set_hooks(&mut self, table: &HookTable, applying: &mut Applying) {
         if table.version <= self.hooks().version {
             return;
@@ -173,7 +194,7 @@ impl Shard {
         applying.effects.hooks_changed = true;
     }
 
-    /// Applies [`Command::Advance`](super::Command::Advance).
+    /// Applies [`Command::Advance`].
     pub(super) fn advance_cursors(&mut self, all: &[Advance], applying: &mut Applying) {
         for advance in all {
             let has_moved = self.advance_cursor(advance);

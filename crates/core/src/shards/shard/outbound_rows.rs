@@ -46,12 +46,21 @@ pub struct Losses {
     /// The messages that were lost because the hook had too many cursors, or because the shard had
     /// no room for a topic of presence events.
     pub over_limit: u64,
+    /// The shard's epoch counter at its last repair, which has lost an unknown number of messages, or 0.
+    /// Two restores of one snapshot have different counters, so a receiver can tell their gaps apart.
+    /// Requires feature level 13.
+    pub repaired: u64,
 }
 
 impl Losses {
-    /// Returns the number of lost messages, whatever the cause.
+    /// Returns the number of messages that are known to be lost, whatever the cause.
     pub fn total(self) -> u64 {
         self.ended.saturating_add(self.over_limit)
+    }
+
+    /// Returns true if a hook that knows of the losses `reported` must be sent a gap.
+    pub fn exceeds(self, reported: Self) -> bool {
+        self.total() > reported.total() || self.repaired > reported.repaired
     }
 }
 

@@ -75,6 +75,7 @@ impl Shard {
         }
         let repaired_before = self.header.repaired;
         self.header.record_repair(seconds, applying.index);
+        self.tell_hooks_of_repair();
         if self.is_paged() {
             self.repair_paged(repaired_before);
         } else {

@@ -44,7 +44,7 @@ wire! {
 
     Advance as step = pb::Advance { step in Required }
     Vec<Advance> as steps = pb::shard_entry::Advances { steps }
-    Losses = pb::Losses { ended, over_limit }
+    Losses = pb::Losses { ended, over_limit, repaired }
     HookCursor = pb::HookCursor { after, head, oldest_wall_ms }
     PushCursor = pb::PushCursor { after, head, served }
 

@@ -329,6 +329,11 @@ impl Endpoint {
                 hook: attempt.hook,
                 losses,
             };
+            let is_repair = matches!(body, HookBody::Repaired { .. });
+            if is_repair && !scope.shard.may_hook_read(attempt.hook, scope.id()) {
+                scope.lead.progress.record(step);
+                return self.proceed(scope, attempt);
+            }
             self.send(scope, attempt, body, Arc::clone(settings), step);
         } else {
             self.proceed(scope, attempt);
@@ -450,6 +455,11 @@ impl Attempt {
             return None;
         }
         let (lost, mut known) = scope.lead.progress.losses(scope.shard, self.hook)?;
+        if lost.repaired > known.repaired {
+            known.repaired = lost.repaired;
+            let (shard, counter) = (scope.id(), lost.repaired);
+            return Some((HookBody::Repaired { shard, counter }, known));
+        }
         let (reason, total, count) = match lost.ended > known.ended {
             true => (GapReason::EpochChanged, lost.ended, &mut known.ended),
             false => (

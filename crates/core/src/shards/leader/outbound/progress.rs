@@ -75,8 +75,7 @@ impl Progress {
         if let Some(Advance::Reported { losses, .. }) = self.latest(&Key::Losses(hook)) {
             backlog.reported = *losses;
         }
-        (backlog.lost.total() > backlog.reported.total())
-            .then_some((backlog.lost, backlog.reported))
+        (backlog.lost.exceeds(backlog.reported)).then_some((backlog.lost, backlog.reported))
     }
 
     /// Returns a topic's push cursor, or `None` if it is at the head.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::chunk_map::ChunkMap;
 use crate::hook::{HookId, HookTable};
+use crate::id::ShardId;
 use crate::message::Message;
 use crate::name::TopicName;
 use crate::position::{Epoch, Position};
@@ -116,6 +117,7 @@ impl Backlog {
         self.reported = Losses {
             ended: losses.ended.min(lost.ended).max(old.ended),
             over_limit: losses.over_limit.min(lost.over_limit).max(old.over_limit),
+            repaired: losses.repaired.min(lost.repaired).max(old.repaired),
         };
         self.missed += self.reported.total() - old.total();
         self.reported != old
@@ -178,6 +180,12 @@ impl HookCursors {
         }
     }
 
+    pub(super) fn note_repair(&mut self, counter: Epoch) {
+        for backlog in self.hooks.values_mut() {
+            backlog.lost.repaired = counter.0;
+        }
+    }
+
     pub(super) fn freeze(&self) -> impl Iterator<Item = OutboundRow> + use<> {
         let mut hooks = Vec::new();
         for (&hook, backlog) in &self.hooks {
@@ -230,6 +238,12 @@ impl Shard {
     /// Returns the patterns of the hooks for which this shard keeps cursors.
     pub fn hooks(&self) -> &HookTable {
         &self.outbound.hooks.table
+    }
+
+    /// Returns true if a topic of this shard, whose id is `id`, can match a hook's patterns.
+    pub fn may_hook_read(&self, hook: HookId, id: ShardId) -> bool {
+        let filter = self.hooks().rows.get(&hook);
+        filter.is_some_and(|filter| filter.may_read_shard(id, self.shards))
     }
 
     /// Returns true if a hook has a backlog in a topic whose name begins with `prefix`.

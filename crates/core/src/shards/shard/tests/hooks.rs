@@ -5,6 +5,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::grant::{Act, Grants};
 use crate::hook::{HookId, HookTable};
+use crate::level::HOOK_REPAIRS;
 use crate::presence::{Member, MemberData};
 use crate::testing::hook;
 
@@ -132,6 +133,27 @@ fn after_a_repair_a_backlog_continues_with_a_gap() {
     assert_eq!(world.totals(), (1, 2, 0));
     world.deliver("orders.7", page.head, 0);
     assert_eq!(world.totals(), (0, 0, 0));
+}
+
+#[test]
+fn the_repair_of_a_copy_that_is_older_than_a_hook_leaves_it_a_gap_from_level_13() {
+    for level in [HOOK_REPAIRS - 1, HOOK_REPAIRS] {
+        let mut current = World::at_level(level);
+        current.set_hook(HOOK);
+        let mut copy = World::at_level(HOOK_REPAIRS - 1);
+        let updates = copy
+            .shard
+            .before_repair(level, current.shard.hooks().clone());
+        for command in updates {
+            copy.apply(command);
+        }
+        for mut world in [current, copy] {
+            world.apply(Command::Repair { seconds: 500 });
+            world.restart();
+            let HookBacklog { lost, reported, .. } = world.shard.hook_backlog(HOOK);
+            assert_eq!(lost.exceeds(reported), level == HOOK_REPAIRS);
+        }
+    }
 }
 
 #[test]

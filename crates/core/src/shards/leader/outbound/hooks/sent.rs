@@ -27,6 +27,7 @@ impl Sent {
                 (messages.first().map(|first| first.position)).or(gap.map(|gap| gap.to)),
                 gap.map(|gap| (gap.reason, gap.missed.unwrap_or(0))),
             ),
+            HookBody::Repaired { .. } => (1, None, None),
             HookBody::Lost { reason, missed, .. } => (1, None, Some((*reason, *missed))),
         };
         let trimmed = gap.filter(|(reason, _)| matches!(reason, GapReason::Trimmed(Some(_))));

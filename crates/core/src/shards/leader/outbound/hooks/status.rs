@@ -22,7 +22,7 @@ impl HookLanes {
     ) -> HookStatus {
         let endpoint = self.endpoints.get(&id);
         let lanes = endpoint.and_then(|endpoint| endpoint.shards.get(&shard));
-        let lanes = lanes.filter(|_| backlog.lag > 0);
+        let lanes = lanes.filter(|_| backlog.lag > 0 || backlog.lost.exceeds(backlog.reported));
         let failing_ms = lanes.and_then(|lanes| lanes.failing_ms(cx.now));
         let failing = endpoint.filter(|_| failing_ms.is_some());
         HookStatus {

@@ -1,12 +1,14 @@
 //! Webhooks: order, retries, limits and gaps.
 
 use super::*;
+use crate::shard::tests::SHARDS;
 use crate::testing::retain;
 
 /// Describes a request, such as `a gap(2) 3 4`.
 fn items(request: &HookRequest) -> String {
     match &request.body {
         HookBody::Lost { reason, missed, .. } => format!("{reason:?}({missed})"),
+        HookBody::Repaired { shard, .. } => format!("DataLoss({})", shard.0),
         HookBody::Items {
             topic,
             gap,
@@ -246,4 +248,44 @@ fn a_healthy_topic_does_not_wait_behind_the_failing_ones_of_an_earlier_leader() 
     node.publish("x", "hi");
     node.run_hook(1_000, respond);
     assert_eq!(node.shard().hook_cursor(HOOK, &topic("x")), None);
+}
+
+#[test]
+fn a_hook_without_a_backlog_gets_one_gap_for_each_repair_through_failovers() {
+    let mut node = Node::with_hook();
+    node.apply(SHARD, Command::Repair { seconds: 500 });
+    let refused = node.run_hook(100, |_| Some(failure()));
+    assert_eq!(node.status().hooks[0].failing_ms, Some(100));
+    node.fail_over();
+    let accepted = node.run_hook(1_000, |_| Some(OK));
+    assert_eq!(
+        (accepted.len(), &*items(&accepted[0].1)),
+        (1, "DataLoss(0)")
+    );
+    assert_eq!(accepted[0].1.webhook_id(), refused[0].1.webhook_id());
+    node.fail_over();
+    assert_eq!(node.accept_posts(1_000), [""; 0]);
+
+    node.apply(SHARD, Command::Repair { seconds: 600 });
+    let again = node.run_hook(1_000, |_| Some(OK));
+    assert_ne!(again[0].1.webhook_id(), accepted[0].1.webhook_id());
+    node.assert_idle();
+}
+
+#[test]
+fn a_hook_without_wildcards_hears_only_of_repairs_in_the_shards_of_its_topics() {
+    let mut node = Node::new();
+    let mut names = (0..).map(|n| format!("t{n}"));
+    let name = names
+        .find(|name| topic(name).shard(SHARDS) == ShardId(1))
+        .unwrap();
+    node.hooks.version = HOOK.0;
+    node.hooks.rows.insert(HOOK, hook("one", &[&name], &[]));
+    node.scheduler.set_hooks(&node.hooks);
+    for shard in [SHARD, ShardId(1)] {
+        node.apply(shard, Command::SetHooks(node.hooks.table()));
+        node.apply(shard, Command::Repair { seconds: 500 });
+    }
+    assert_eq!(node.accept_posts(1_000), ["DataLoss(1)"]);
+    node.assert_idle();
 }
