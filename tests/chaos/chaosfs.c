@@ -1,10 +1,10 @@
 /*
- * A shim for LD_PRELOAD: makes fsync and fdatasync slow or failing while the program runs, on kernels
+ * A shim for LD_PRELOAD: makes fsync and fdatasync slow, hanging or failing while the program runs, on kernels
  * that have no faulty devices. Sees neither io_uring nor direct system calls.
  *
  * $CHAOSFS holds "ERRNO MILLISECONDS"; it is read at each call, and replaced by rename. "0 500": every sync
- * takes 500 ms longer; "5 0": EIO. No file: no fault. Each call that a fault meets adds a byte to
- * $CHAOSFS.seen, so that whoever set the fault knows that it took hold.
+ * takes 500 ms longer; "0 -1": it waits until the file is removed; "5 0": EIO. No file: no fault. Each call
+ * that a fault meets adds a byte to $CHAOSFS.seen, so that whoever set the fault knows that it took hold.
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -28,7 +28,7 @@ static int fault(void)
         return 0;
     read = fscanf(file, "%d %ld", &error, &ms);
     fclose(file);
-    if (read != 2 || (error == 0 && ms <= 0))
+    if (read != 2 || (error == 0 && ms == 0))
         return 0;
     if (snprintf(seen, sizeof seen, "%s.seen", path) < (int)sizeof seen) {
         int fd = open(seen, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0644);
@@ -42,6 +42,8 @@ static int fault(void)
         struct timespec time = { ms / 1000, (ms % 1000) * 1000000 };
         nanosleep(&time, NULL);
     }
+    while (ms < 0 && access(path, F_OK) == 0)
+        usleep(20000);
     return error;
 }
 

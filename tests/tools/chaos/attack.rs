@@ -154,6 +154,10 @@ impl Injector {
                 let (to, from) = (&cluster.nodes[first], &cluster.nodes[targets[1]]);
                 network::drop_from(to, from).await
             }
+            Fault::ClosedPort => {
+                network::close_port(&cluster.nodes[first], self.rng.random_bool(0.5)).await?;
+                life::until_deposed(cluster, first).await
+            }
             Fault::Bridge => {
                 let (a, b) = (&cluster.nodes[first], &cluster.nodes[targets[1]]);
                 // The second rule only sees the packets that the first one lets through.
@@ -195,6 +199,10 @@ impl Injector {
             Fault::SlowDisk => {
                 let ms = self.rng.random_range(50..=800);
                 storage::slow(&cluster.nodes[first], ms).await
+            }
+            Fault::HungDisk => {
+                storage::hang(&cluster.nodes[first]).await?;
+                life::until_deposed(cluster, first).await
             }
             Fault::SyncError => {
                 let error = ERRORS[self.rng.random_range(0..ERRORS.len())];
@@ -283,7 +291,7 @@ impl Active {
             }
             Fault::Join => members::leave(cluster).await,
             Fault::Wipe => members::replace(cluster, first).await,
-            Fault::OneWay | Fault::Bridge | Fault::Loss | Fault::Reset => {
+            Fault::OneWay | Fault::ClosedPort | Fault::Bridge | Fault::Loss | Fault::Reset => {
                 for at in &self.targets {
                     network::flush(&cluster.nodes[*at]).await?;
                 }
@@ -291,7 +299,7 @@ impl Active {
             }
             Fault::Narrow => network::widen(&cluster.nodes[first]).await,
             Fault::FullDisk => cluster.nodes[first].disk.free(),
-            Fault::SlowDisk => storage::clear_fault(&cluster.nodes[first]),
+            Fault::SlowDisk | Fault::HungDisk => storage::clear_fault(&cluster.nodes[first]),
             Fault::SyncError => {
                 storage::clear_fault(&cluster.nodes[first])?;
                 life::start(cluster, &self.targets).await

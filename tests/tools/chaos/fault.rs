@@ -52,6 +52,8 @@ faults! {
     PartClients "part-clients" 5..=30;
     /// Packets from one node to another are dropped; the reverse direction works.
     OneWay "one-way" 5..=30;
+    /// A firewall closes a node's peer port; the node's own connections work.
+    ClosedPort "closed-port" 10..=30;
     /// Two nodes do not reach each other, and the third reaches both.
     Bridge "bridge" 5..=30;
     /// A share of the packets between a node and its peers is lost, both ways.
@@ -72,6 +74,8 @@ faults! {
     FullDisk "full-disk" 10..=40;
     /// Each sync of a node takes longer.
     SlowDisk "slow-disk" 10..=40;
+    /// The syncs of a node do not return until the fault ends.
+    HungDisk "hung-disk" 10..=40;
     /// A sync fails, so the node exits and is restarted.
     SyncError "sync-error" 2..=10;
     /// The kernel makes the volume read-only after an error.
@@ -123,7 +127,9 @@ impl Fault {
                 | Self::KillMajority
                 | Self::KillZone
                 | Self::PartNode
+                | Self::ClosedPort
                 | Self::Unanswered
+                | Self::HungDisk
                 | Self::PowerAll
                 | Self::SyncError
                 | Self::ReadOnly
@@ -244,6 +250,7 @@ impl Mix {
                 Fault::PartNode,
                 Fault::PartClients,
                 Fault::OneWay,
+                Fault::ClosedPort,
                 Fault::Bridge,
                 Fault::Loss,
                 Fault::Reset,
@@ -257,6 +264,7 @@ impl Mix {
             Self::Disk => &[
                 Fault::FullDisk,
                 Fault::SlowDisk,
+                Fault::HungDisk,
                 Fault::SyncError,
                 Fault::ReadOnly,
             ],

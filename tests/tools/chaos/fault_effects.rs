@@ -96,6 +96,7 @@ fn trouble(fault: Fault) -> Option<Trouble> {
         Fault::PartNode
         | Fault::PartEdge
         | Fault::OneWay
+        | Fault::ClosedPort
         | Fault::Bridge
         | Fault::Loss
         | Fault::Reset
@@ -103,7 +104,7 @@ fn trouble(fault: Fault) -> Option<Trouble> {
         | Fault::HalfClose
         | Fault::Unanswered
         | Fault::Narrow => Some(Trouble::Cut),
-        Fault::FullDisk | Fault::SlowDisk => Some(Trouble::Disk),
+        Fault::FullDisk | Fault::SlowDisk | Fault::HungDisk => Some(Trouble::Disk),
         Fault::Clock | Fault::ClockStrobe => Some(Trouble::Clock),
         Fault::PartClients | Fault::MetadataCut | Fault::Transfer | Fault::Join | Fault::Roll => {
             None
@@ -116,6 +117,6 @@ fn trouble(fault: Fault) -> Option<Trouble> {
 fn affects_peers(fault: Fault) -> bool {
     matches!(
         fault,
-        Fault::Loss | Fault::Reset | Fault::HalfClose | Fault::Narrow
+        Fault::ClosedPort | Fault::Loss | Fault::Reset | Fault::HalfClose | Fault::Narrow
     )
 }

@@ -12,6 +12,8 @@ use super::members::ClusterError;
 
 /// Cores of a node, as the compose file gives them.
 const CORES: &str = "0.6";
+/// The time in which leaders must leave a node that should not lead.
+const DEPOSE_TIMEOUT: Duration = Duration::from_secs(20);
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Far more than elections take, even on a busy machine. The report has the actual pauses.
 const ZONE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -38,6 +40,17 @@ pub(super) async fn kill_zone(cluster: &mut Cluster, which: &[usize]) -> Result<
     });
     let stopped = |why| ClusterError(format!("shards have stopped with their zone: {why:#}"));
     Ok(led.await.map_err(stopped)?)
+}
+
+/// Waits until other nodes lead every shard, although this node still runs.
+pub(super) async fn until_deposed(cluster: &Cluster, at: usize) -> Result<()> {
+    let others = Vec::from_iter((0..cluster.nodes.len()).filter(|other| *other != at));
+    wait::until("other nodes to lead", DEPOSE_TIMEOUT, || async {
+        let led = cluster.led(&cluster.combined_status(&[at]).await?, &others);
+        ensure!(led.len() == SHARDS as usize, "they lead only {led:?}");
+        Ok(())
+    })
+    .await
 }
 
 /// Starts nodes that were killed.

@@ -12,7 +12,8 @@ use super::proxy::{Proxy, ProxyFault};
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// The driver's address on the peers' network.
 const GATEWAY: &str = "172.30.0.1:0";
-const PORT: &str = "7070";
+/// The peer port.
+pub(super) const PORT: &str = "7070";
 
 /// Directed links between nodes that are routed through proxies.
 #[derive(Default)]

@@ -7,6 +7,7 @@ use fanfare_tests::wait;
 
 use super::cluster::{Cluster, Container};
 use super::docker::run;
+use super::links::PORT;
 
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// The peers' network.
@@ -54,6 +55,20 @@ pub(super) async fn drop_from(to: &Container, from: &Container) -> Result<()> {
     let rule = ["-A", "INPUT", "-s", &from.peer, "-j", "DROP"];
     to.inside(&[&["iptables"][..], &rule].concat()).await?;
     counted(to, "DROP").await
+}
+
+/// Drops or rejects all packets for a node's peer port, and waits for the first. The node's own
+/// connections have other ports.
+pub(super) async fn close_port(node: &Container, is_silent: bool) -> Result<()> {
+    let rule = [
+        "iptables", "-A", "INPUT", "-p", "tcp", "--dport", PORT, "-j",
+    ];
+    let response: &[&str] = match is_silent {
+        true => &["DROP"],
+        false => &["REJECT", "--reject-with", "tcp-reset"],
+    };
+    node.inside(&[&rule[..], response].concat()).await?;
+    counted(node, response[0]).await
 }
 
 /// Drops a percentage of the packets between a node and its peers, in both directions.

@@ -63,6 +63,12 @@ pub(super) async fn slow(node: &Container, ms: u64) -> Result<()> {
     until_injected(node).await
 }
 
+/// Makes the syncs of a node wait until the fault is cleared, and waits for the first.
+pub(super) async fn hang(node: &Container) -> Result<()> {
+    node.control("disk", Some("0 -1"))?;
+    until_injected(node).await
+}
+
 /// Makes a node's next sync fail, after which the node must exit.
 pub(super) async fn fail_sync(node: &mut Container, error: i32) -> Result<()> {
     node.up = false;
