@@ -7,7 +7,7 @@ use fanfare_core::readiness::Reach;
 use fanfare_core::replica_lag::Replication;
 
 use super::Malformed;
-use super::wire::{Micros, Millis, Wire, wire, wire_inner};
+use super::wire::{Micros, Millis, Wire, wire};
 use crate::members::{HandOver, Heartbeat, ReplicaStatus, ViewHash};
 use crate::pb::peer as pb;
 use crate::pb::peer::replica_status::{Behind, Mark as Marked, Voters};
@@ -54,7 +54,16 @@ impl Wire<String> for Option<Unfit> {
     }
 }
 
-wire_inner! { default: Replication = pb::replica_status::Replication }
+/// Most replicas have no sizes to report, and then add nothing to a heartbeat.
+impl Wire<Option<pb::replica_status::Replication>> for Replication {
+    fn to_wire(&self) -> Option<pb::replica_status::Replication> {
+        (*self != Self::default()).then(|| self.into())
+    }
+
+    fn from_wire(raw: Option<pb::replica_status::Replication>) -> Result<Self, Malformed> {
+        raw.unwrap_or_default().try_into()
+    }
+}
 
 /// The wire form of a list whose length is limited when it is decoded.
 struct Bounded(Vec<pb::ReplicaStatus>);

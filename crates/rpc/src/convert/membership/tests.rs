@@ -3,6 +3,7 @@
 use fanfare_core::checksums::{Mark, StateChecksums};
 use fanfare_core::id::{ClusterId, DiskId, ReplicaId, ShardId};
 use fanfare_core::readiness::Reach;
+use fanfare_core::replica_lag::Replication;
 use fanfare_core::rule::BadRule;
 use fanfare_core::view::{Refusal, View};
 use proptest::prelude::*;
@@ -154,6 +155,11 @@ fn heartbeats_carry_every_replica_field_and_are_bounded() {
             diverged: vec![ReplicaId(5)],
         },
         voters: Some(vec![ReplicaId(2), ReplicaId(5)]),
+        replication: Replication {
+            purged: 3,
+            lacking: vec![(ReplicaId(5), 900)],
+            to_copy: Some(0),
+        },
         ..heartbeat().replicas.remove(0)
     };
     let with_replicas = |count| Heartbeat {
