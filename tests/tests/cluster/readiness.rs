@@ -4,14 +4,15 @@
 use std::fs;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use fanfare_server::dev::Act;
-use fanfare_tests::cluster::Cluster;
+use fanfare_tests::cluster::{Cluster, Logs, Setup};
 use fanfare_tests::wait;
+use fanfare_tests::wire::grpc::pb;
 use fanfare_tests::wire::http;
 use fanfare_tests::wire::session::Node;
 
-use crate::support::{TIMEOUT, contains, expect_status, piped, post_text, with_node};
+use crate::support::{TIMEOUT, contains, expect_status, piped, post_text, wait_for_ack, with_node};
 
 /// Waits until the ops endpoint of n1 gives this reason for not being ready, and verifies that the other
 /// endpoints agree.
@@ -115,5 +116,54 @@ fn a_node_whose_data_directory_is_removed_reports_it_and_accepts_nothing_until_i
         let remove = || async { fs::remove_dir_all(node.data()) };
         wait::until("the data to be deleted", TIMEOUT, remove).await?;
         not_ready(&node.node, &node.ops, why).await
+    })
+}
+
+#[test]
+fn a_node_that_returns_far_behind_is_ready_only_when_the_next_one_may_stop() -> Result<()> {
+    let logs = Logs {
+        segment: 1 << 20,
+        snapshot_after: 256 << 10,
+        budget: 2 << 20,
+    };
+    let setup = Setup {
+        shards: 1,
+        logs: Some(logs),
+        ..Setup::of(3)
+    };
+    Cluster::run_with(setup, async |cluster| {
+        cluster.act(2, Act::Stop).await?;
+        let text = "x".repeat(60_000);
+        for n in 0..200 {
+            wait_for_ack(&cluster.node(0).edge, &format!("news.{n}"), "first", &text).await?;
+        }
+        cluster.configure(2, |config| config.history.copy_rate = 256 << 10)?;
+        cluster.start_node(2).await?;
+        wait::until("the copy", TIMEOUT, || async {
+            let why = http::get(cluster.ops(2), "/readyz").await?.text();
+            contains(
+                &why,
+                &["not ready: catching up", "MiB, and the history of 1 shard"],
+            )
+        })
+        .await?;
+        let node = "n1".to_owned();
+        let drain = cluster
+            .admin(1)
+            .await?
+            .drain_node(pb::DrainNodeRequest { node })
+            .await;
+        contains(&format!("{drain:?}"), &["n3 is catching up"])?;
+
+        cluster.ready(2).await?;
+        let view = cluster.view_of(2).await?;
+        let own = view.conditions.last().context("no conditions")?;
+        ensure!(
+            own.backlog.is_none() && own.round_trips.len() == 2,
+            "{own:?}"
+        );
+        cluster.act(0, Act::Stop).await?;
+        wait_for_ack(&cluster.node(1).edge, "news", "last", "last").await?;
+        Ok(())
     })
 }

@@ -7,6 +7,7 @@ use fanfare_client::probe::{Probe, Target};
 use fanfare_core::rule::RuleLayer;
 use fanfare_rpc::public::ClusterChange;
 use fanfare_sim::client::machine;
+use fanfare_sim::links::Block;
 use fanfare_sim::place::EDGE;
 use fanfare_sim::plan::Plan;
 use fanfare_sim::story::{story, story_that};
@@ -152,6 +153,84 @@ fn trimmed_messages_are_reported_and_a_late_node_gets_a_snapshot() {
     };
     story_that(plan, script, |report| {
         ensure!(report.gaps > 0, "nothing was trimmed\n{report}");
+        Ok(())
+    });
+}
+
+/// Returns the faults in words, which must be the same whichever storage node is asked.
+fn faults(world: &mut World) -> anyhow::Result<Vec<String>> {
+    let mut answers = Vec::new();
+    for at in 0..3 {
+        let survey = world.administer(at, async |admin| admin.survey().await)?;
+        ensure!(fanfare_cli::first_problem(&survey).is_some(), "healthy");
+        answers.push(Vec::from_iter(
+            survey.faults.into_iter().map(|fault| fault.detail),
+        ));
+    }
+    answers.dedup();
+    ensure!(answers.len() == 1, "{answers:?}");
+    Ok(answers.remove(0))
+}
+
+/// Asks node `at` to drain `node`. Returns the refusal, if there is one.
+fn drain(world: &mut World, at: usize, node: usize) -> anyhow::Result<Option<String>> {
+    let node = world.places[node].name.clone();
+    world.administer(at, async move |admin| {
+        let refusal = admin.change(&ClusterChange::Drain { node }).await.err();
+        Ok(refusal.map(|why| why.to_string()))
+    })
+}
+
+#[test]
+fn with_a_closed_peer_port_only_that_node_may_be_drained() {
+    let plan = Plan {
+        users: 0,
+        ..Plan::healthy(61, 3)
+    };
+    story(plan, |world| {
+        world.block(1, 0, Block::Filtered);
+        world.block(2, 0, Block::Filtered);
+        world.pass(secs(12))?;
+        let named = faults(world)?;
+        ensure!(
+            named == ["n2 cannot call n1", "n3 cannot call n1"],
+            "{named:?}"
+        );
+        let refusal = drain(world, 2, 1)?.unwrap_or_default();
+        ensure!(refusal.contains("cannot call n1"), "{refusal}");
+        let refusal = drain(world, 2, 0)?;
+        ensure!(refusal.is_none(), "{refusal:?}");
+        world.heal_all();
+        world.kill(0);
+        world.pass(secs(5))?;
+        let survey = world.administer(1, async |admin| admin.survey().await)?;
+        ensure!(survey.faults.is_empty(), "a dead node: {:?}", survey.faults);
+        world.revive(0);
+        Ok(())
+    });
+}
+
+#[test]
+fn an_end_of_a_broken_link_lets_itself_be_drained_but_not_the_third_node() {
+    let plan = Plan {
+        users: 0,
+        ..Plan::healthy(62, 3)
+    };
+    story(plan, |world| {
+        world.cut(0, 1);
+        world.pass(secs(15))?;
+        let named = faults(world)?;
+        ensure!(
+            named == ["n2 cannot call n1", "n1 cannot call n2"],
+            "{named:?}"
+        );
+        let refusal = drain(world, 0, 2)?.unwrap_or_default();
+        ensure!(refusal.contains("cannot call"), "{refusal}");
+        let refusal = drain(world, 0, 0)?;
+        ensure!(refusal.is_none(), "{refusal:?}");
+        world.heal_all();
+        world.kill(0);
+        world.revive(0);
         Ok(())
     });
 }
