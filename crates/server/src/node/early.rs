@@ -32,8 +32,6 @@ use crate::ops;
 const EXTRA_CONNECTIONS: usize = 2_048;
 /// The retry delay that a starting node suggests, in milliseconds.
 const RETRY_AFTER_MS: u64 = 1_000;
-/// The gRPC services that are never held, because their callers ask how the node is doing.
-const PROBES: [&str; 2] = ["/grpc.health.", "/fanfare.v1.ClusterAdmin/"];
 
 /// The routers of the public ports.
 pub(crate) struct Public {
@@ -129,8 +127,9 @@ fn early_grpc(services: Arc<SetOnce<Router>>, held: HeldRequests, health: Health
             opens_session: path.starts_with("/fanfare.v1.Subscriber/"),
             timeout: timeout_of(request.headers()),
         };
-        let is_probe = PROBES.iter().any(|service| path.starts_with(service));
-        if !is_probe && let Some(wait) = held.hold(early) {
+        // Probes and operators want to know how the node is doing, and commands retry by themselves.
+        let wants_state = path.starts_with("/grpc.health.") || path.contains("Admin/");
+        if !wants_state && let Some(wait) = held.hold(early) {
             shorten_timeout(request.headers_mut(), wait.await);
         }
         let Some(mut services) = services.get().cloned() else {

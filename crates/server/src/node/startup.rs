@@ -15,6 +15,7 @@ use fanfare_core::injected::bug;
 use fanfare_core::placement::meta_voters;
 use fanfare_core::view::{Command, Outcome};
 use fanfare_edge::Edge;
+use fanfare_host::within;
 use fanfare_rpc::identity::Identity;
 use fanfare_rpc::members::{HandOver, ReplicaStatus};
 use tokio::sync::watch;
@@ -37,6 +38,9 @@ const COMPARE_EVERY: u32 = 4;
 /// Number of reports between two checks of how far the replicas' logs extend.
 const COPIES_EVERY: u32 = 4;
 
+/// How long an open node waits for its first view. Then it serves without one, because the operator
+/// may need its admin API.
+const VIEW_WAIT: Duration = Duration::from_secs(2);
 /// How long a node that requires credentials waits for its cluster before it authorizes
 /// administrators by its last known view.
 const ADMISSION_WAIT: Duration = Duration::from_secs(10);
@@ -125,6 +129,13 @@ async fn join(shared: &Arc<Shared>, mode: &Mode, public: &Public) -> Result<Opti
     // A node that checks credentials must not serve before it is admitted, because only then does
     // it know what was revoked while it was down.
     let deferred_serve = if shared.config.insecure_open {
+        // Without a view, the edge would refuse the requests that are being held.
+        let mut views = handle.view();
+        let known = async { drop(views.wait_for(|view| view.is_bootstrapped()).await) };
+        let known = within(&*shared.clock, VIEW_WAIT, known);
+        if shared.leave.run_until_cancelled(known).await.is_none() {
+            return Ok(None);
+        }
         serve();
         None
     } else {

@@ -1,6 +1,10 @@
 //! Tests of a node that is still starting: it can be stopped promptly at any step, and it asks
 //! early clients to retry.
 
+mod holding;
+mod network;
+mod old_cluster;
+
 use std::io;
 
 use fanfare_core::code::{Code, Outcome};
