@@ -22,6 +22,7 @@ mod v11_trim;
 mod v11_zones;
 mod v12;
 mod v12_recovery;
+mod v13;
 mod v2;
 mod v4;
 mod v5;
