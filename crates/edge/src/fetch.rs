@@ -300,6 +300,11 @@ async fn join(
 
 /// Asks the leader for the topic's head. A short fetch reads pages up to there, without a relay.
 async fn resume(sessions: &Sessions, request: AttachRequest) -> Result<Attached, Refusal> {
+    let outages = &sessions.state.outages;
+    if let Some(outage) = outages.of_topic(&request.topic) {
+        let admitted = outages.refuse_if_certain(&outage);
+        admitted.map_err(|why| why.topic(request.topic.clone()))?;
+    }
     let resumed = resume_from(sessions.common(), &request).await?;
     Ok(Attached {
         topic: request.topic,

@@ -32,7 +32,7 @@ pub struct Coverage {
 pub enum ServedElsewhere {
     /// These shards have a leader that another ready node reaches.
     Shards(BTreeSet<ShardId>),
-    /// This node hears no majority.
+    /// This node hears too few nodes to know: no majority, or none that is ready.
     Unknown,
 }
 

@@ -289,7 +289,12 @@ impl ReadinessInput {
             |its: &&Reach| its.led as usize + its.missed.len() >= self.shards as usize;
         let ready: Vec<&Reach> = ready.filter(lists_missed).collect();
         let is_served = |shard: &ShardId| ready.iter().any(|its| !its.missed.contains(shard));
-        match ready.is_empty() && heard * 2 <= nodes {
+        // An unheard node may serve what the heard ones miss, if they are few, or if none of them is ready.
+        let is_unknown = match ready.is_empty() {
+            true => heard < nodes,
+            false => heard * 2 <= nodes && !self.reach.missed.iter().all(is_served),
+        };
+        match is_unknown {
             true => ServedElsewhere::Unknown,
             false => {
                 ServedElsewhere::Shards((0..self.shards).map(ShardId).filter(is_served).collect())

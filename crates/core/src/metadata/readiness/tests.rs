@@ -244,8 +244,18 @@ fn a_shard_is_served_elsewhere_only_if_a_ready_node_says_so() {
         ..facts(reach(0))
     };
     assert_eq!(alone.served_elsewhere(1, 3), ServedElsewhere::Unknown);
+    assert_eq!(alone.served_elsewhere(2, 3), ServedElsewhere::Unknown);
     let nothing = ServedElsewhere::Shards(BTreeSet::new());
     assert_eq!(alone.served_elsewhere(1, 1), nothing);
+    let two_of_five = |own, its| {
+        let input = ReadinessInput {
+            others: vec![other(missing(its))],
+            ..facts(missing(own))
+        };
+        input.served_elsewhere(2, 5)
+    };
+    assert_eq!(two_of_five(&[1], &[1]), ServedElsewhere::Unknown);
+    assert_ne!(two_of_five(&[1], &[2]), ServedElsewhere::Unknown);
 }
 
 /// Whichever leaders the nodes reach, deferring to each other always leaves one of them ready.
