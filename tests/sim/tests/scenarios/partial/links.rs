@@ -60,15 +60,21 @@ fn survive(world: &mut World, placement: &Placement, fault: &Fault) -> Result<()
     world.pass(SERVED_WITHIN + PROOF_TIME)?;
     let mut expected = Vec::new();
     for (shard, replicas) in placement.replicas.iter().enumerate() {
-        let can_lead = |node: &usize| {
-            let called = replicas.iter().filter(|to| fault.lets_call(*node, **to));
-            2 * called.count() > replicas.len()
+        let is_majority = |holds: &dyn Fn(usize) -> bool| {
+            2 * replicas.iter().filter(|node| holds(**node)).count() > replicas.len()
+        };
+        // A replica that nobody can call may have the shortest log, and then cannot be elected.
+        let can_lead = |&node: &usize| {
+            is_majority(&|other| fault.lets_call(node, other) && fault.lets_call(other, node))
         };
         let is_called_by_all = |to| (0..world.places.len()).all(|from| fault.lets_call(from, to));
         let candidates = Vec::from_iter(replicas.iter().copied().filter(can_lead));
         if !candidates.is_empty() {
             let through_all = candidates.into_iter().any(is_called_by_all);
             expected.extend(services(world, shard, through_all));
+        } else if is_majority(&|other| fault.lets_call(placement.preferred[shard], other)) {
+            // The leader can continue, so it must not give up the shard.
+            expected.extend(services(world, shard, false));
         }
     }
     ensure_served(world, &probes, &expected, (began, SERVED_WITHIN))?;
@@ -152,7 +158,7 @@ fn the_status_is_not_healthy_when_no_node_can_call_another() {
 /// The seed draws the form, and between a few and half of the directions.
 #[test]
 fn five_nodes_and_two_edge_nodes_serve_in_any_sample() {
-    story(plan(1, 5, 2), |world| {
+    story(plan(4, 5, 2), |world| {
         let placement = prepare(world)?;
         let mut rng = StdRng::seed_from_u64(world.plan.seed);
         let share = pick(&mut rng, &[0.05, 0.1, 0.2, 0.35, 0.5]);
