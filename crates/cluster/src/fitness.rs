@@ -146,10 +146,9 @@ impl Shared {
             .collect();
         let nodes: Vec<NodeId> = voters.keys().copied().collect();
         let candidates = voters.into_iter().filter(|(node, id)| {
-            let stays = view
-                .nodes
-                .get(node)
-                .is_some_and(|row| row.state == NodeState::Active);
+            let row = view.nodes.get(node);
+            let stays = row.is_some_and(|row| row.state == NodeState::Active)
+                && !view.departing.contains_key(node);
             stays && accepts(*node, &nodes) && group.could_take_over(*id, MAX_SUCCESSOR_LAG)
         });
         let Some((_, successor)) =

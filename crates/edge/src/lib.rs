@@ -109,19 +109,21 @@ impl Edge {
         let (drain, draining) = watch::channel(None);
         let directory = Arc::new(Directory::new(&deps));
         let access = Arc::new(Access::new(&config.auth, &deps));
+        let outages = Arc::new(outage::Outages::new(&config, &deps));
         let publisher = Publisher::start(
             &deps,
             &config.publish,
             directory.clone(),
             draining.clone(),
             access.clone(),
+            outages.clone(),
         );
         let asking = saturation::ask_nodes(deps.clone(), directory.clone());
         deps.tracker.spawn(asking);
         let limiter = Limiter::new(config.requests, config.trusted_proxies.clone());
         let state = Arc::new(EdgeState {
             trace: trace::Trace::new(&config.trace, &deps),
-            outages: outage::Outages::new(&config, &deps),
+            outages,
             presence: Presence::start(&config.presence, &deps),
             registrations: limits::Registrations::new(config.publish.per_subject),
             config,

@@ -1,11 +1,13 @@
-//! Feeds `core::outage`, and tells sessions, polls and new subscriptions what it has decided.
+//! Feeds `core::outage`, and tells sessions, polls, new subscriptions and publishes what it has decided.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::id::ShardId;
 use fanfare_core::name::TopicName;
-use fanfare_core::outage::{Coverage, Interest, Outage, OutageDetector, SilentShards};
+use fanfare_core::outage::{
+    Coverage, Interest, Outage, OutageDetector, ServedElsewhere, SilentShards,
+};
 use fanfare_core::receipt::Refusal;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -32,7 +34,12 @@ impl Outages {
         }
     }
 
-    pub(crate) fn set_coverage(&self, coverage: Coverage) {
+    pub(crate) fn set_coverage(&self, mut coverage: Coverage) {
+        // Nodes stay ready without a shard that waits for its files, and so do not report it as missed.
+        if let ServedElsewhere::Shards(served) = &mut coverage.elsewhere {
+            let view = self.deps.view.borrow();
+            served.retain(|shard| !view.is_unloaded(*shard));
+        }
         *self.coverage.lock() = Some(coverage);
     }
 
@@ -76,6 +83,22 @@ impl Outages {
             true => Ok(()),
             false => Err(outage.refusal(self.deps.rng.next_u64())),
         }
+    }
+
+    /// Refuses a publish whose leader only other nodes reach. Libraries would repeat it at this node
+    /// after `no_quorum` or an unknown outcome.
+    pub(crate) fn check_publish(&self, topic: &TopicName) -> Result<(), Refusal> {
+        let Some(outage) = self.of_topic(topic) else {
+            return Ok(());
+        };
+        let shard = self.deps.view.borrow().shard_of(topic);
+        let reaches = |it: &Coverage| shard.is_some_and(|shard| it.here.contains_key(&shard));
+        // A leader that is only silent towards subscribers may still accept messages.
+        if self.coverage.lock().as_ref().is_some_and(reaches) {
+            return Ok(());
+        }
+        let admitted = self.refuse_if_certain(&outage);
+        admitted.map_err(|why| why.as_publish().topic(topic.clone()))
     }
 
     /// Waits until a long poll should go to another node, and returns its refusal.

@@ -40,6 +40,7 @@ use crate::auth::client::Client;
 use crate::config::{EdgeDeps, PublishLimits};
 use crate::directory::{Directory, no_shards};
 use crate::limits::{Subjects, TenantRates};
+use crate::outage::Outages;
 use budget::ByteBudget;
 pub use budget::Upload;
 use dispatcher::{Inbox, Input};
@@ -72,6 +73,7 @@ struct Shared {
     subjects: Subjects,
     tenants: TenantRates,
     access: Arc<Access>,
+    outages: Arc<Outages>,
 }
 
 impl Publisher {
@@ -82,6 +84,7 @@ impl Publisher {
         directory: Arc<Directory>,
         draining: watch::Receiver<Option<Duration>>,
         access: Arc<Access>,
+        outages: Arc<Outages>,
     ) -> Self {
         let inbox = Arc::new(Inbox::default());
         let dispatcher = dispatcher::run(deps.clone(), directory.clone(), inbox.clone());
@@ -99,6 +102,7 @@ impl Publisher {
             streams: AtomicU64::new(1),
             publishers: Publishers::default(),
             access,
+            outages,
         };
         Self {
             shared: Arc::new(shared),
@@ -373,6 +377,7 @@ impl PublishStream {
         if self.shared.draining.borrow().is_some() {
             return Err(refuse(Code::Draining, "this node is leaving"));
         }
+        self.shared.outages.check_publish(topic)?;
         let subjects = &self.shared.subjects;
         let of_subject = || subjects.publish(now, rights.subject.as_ref(), draft.cost());
         // Rows are published in one order for all tenants, so a slow one would delay the others.

@@ -21,7 +21,7 @@ pub(crate) struct EdgeState {
     pub(crate) config: EdgeConfig,
     pub(crate) deps: EdgeDeps,
     pub(crate) directory: Arc<Directory>,
-    pub(crate) outages: Outages,
+    pub(crate) outages: Arc<Outages>,
     pub(crate) publisher: Publisher,
     pub(crate) presence: Arc<Presence>,
     pub(crate) access: Arc<Access>,

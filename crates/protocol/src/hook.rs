@@ -53,6 +53,8 @@ fn put_items(out: &mut Vec<u8>, body: &HookBody) {
         HookBody::Repaired { .. } => {
             put_begin(out, "gap", None);
             Reason::from(GapReason::DataLoss).put(out);
+            // Nobody knows the number, but receivers may rely on the field in every gap without a topic.
+            put_number(out, "missed", 0);
             out.push(b'}');
         }
     }

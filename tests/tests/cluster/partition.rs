@@ -2,10 +2,12 @@
 
 use anyhow::{Result, ensure};
 use fanfare_tests::cluster::{Cluster, Partition, Setup};
+use fanfare_tests::wait::within;
 use fanfare_tests::wire::http;
+use fanfare_tests::wire::seen::Seen;
 use fanfare_tests::wire::session::Transport;
 
-use crate::support::{next_message, post_text, subscribe, wait_for_ack};
+use crate::support::{TIMEOUT, next_message, post_text, subscribe, wait_for_ack};
 
 /// C8, C9 and C22.
 #[test]
@@ -23,7 +25,9 @@ async fn story(cluster: &Cluster, network: &Partition) -> Result<()> {
     let (minority, majority) = (cluster.node(leader), cluster.node((leader + 1) % 3));
     http::publish(&minority.edge, "news", "before").await?;
     let mut witness = subscribe(Transport::Sse, minority, "news", "earliest").await?;
-    ensure!(next_message(&mut witness).await?.text() == "before");
+    let first = next_message(&mut witness).await?;
+    ensure!(first.text() == "before");
+    let mut last = first.position;
 
     // The leader appends the first messages to its log, and refuses later ones once it misses its majority.
     network.isolate(leader);
@@ -49,9 +53,21 @@ async fn story(cluster: &Cluster, network: &Partition) -> Result<()> {
     let mut texts = Vec::new();
     while texts.last().is_none_or(|text| text != "after") {
         let committed = next_message(&mut reader).await?;
-        let delivered = next_message(&mut witness).await?;
+        let delivered = loop {
+            match within("a message", TIMEOUT, witness.next()).await?? {
+                Some(Seen::Message(message)) => break message,
+                Some(Seen::Attached(_) | Seen::Heartbeat) => {}
+                // A node that is cut off for long enough ends its sessions (N2).
+                Some(Seen::Disconnect { code, .. }) if code == "not_ready" => {
+                    let from = last.to_string();
+                    witness = subscribe(Transport::Sse, minority, "news", &from).await?;
+                }
+                other => anyhow::bail!("not a message: {other:?}"),
+            }
+        };
         ensure!(delivered == committed, "{delivered:?}, not {committed:?}");
         texts.push(committed.text());
+        last = committed.position;
     }
     texts.retain(|text| !unknown.contains(text));
     ensure!(texts == ["during", "after"], "{texts:?}");

@@ -10,6 +10,9 @@ use parking_lot::Mutex;
 /// The newest sync has a weight of `1 / SMOOTHING` in the average latency, so one slow sync fades
 /// quickly.
 const SMOOTHING: u32 = 8;
+/// A sync that takes this long has moved the leaders as a hung disk. It enters the average only if the sync
+/// before it was as long, because one stall would otherwise mark the disk as slow for minutes.
+const STALL: Duration = Duration::from_secs(4);
 /// The average expires after this long without a sync.
 const MAX_AGE: Duration = Duration::from_secs(60);
 
@@ -28,6 +31,8 @@ struct Timings {
     works: Option<Duration>,
     /// The average sync latency, and the time at which the last sync ended.
     mean: Option<(Duration, Duration)>,
+    /// True if the last sync took at least `STALL`.
+    has_stalled: bool,
     bandwidth: Bandwidth,
 }
 
@@ -73,9 +78,12 @@ impl SyncTime {
         let mut known = self.known.lock();
         let began = known.began.take().unwrap_or(now);
         let took = now.saturating_sub(began);
-        let mean = known.average(now);
-        let mean = mean.map_or(took, |old| (old * (SMOOTHING - 1) + took) / SMOOTHING);
-        known.mean = Some((mean, now));
+        let had_stalled = std::mem::replace(&mut known.has_stalled, took >= STALL);
+        if took < STALL || had_stalled {
+            let mean = known.average(now);
+            let mean = mean.map_or(took, |old| (old * (SMOOTHING - 1) + took) / SMOOTHING);
+            known.mean = Some((mean, now));
+        }
         known.bandwidth.record(LogSync {
             bytes,
             took,

@@ -3,7 +3,6 @@
 use fanfare_core::code::Code;
 use fanfare_core::gap::Since;
 use fanfare_core::id::Term;
-use fanfare_core::outage::ServedElsewhere;
 use fanfare_core::position::Position;
 use fanfare_core::testing::draft;
 use futures_util::future::join_all;
@@ -108,6 +107,33 @@ async fn subscribers_stay_while_no_node_has_a_leader() {
     assert_eq!(news.line_within(secs(20)).await, None);
     assert_eq!(pattern.line_within(secs(1)).await, None);
     drop((news, pattern));
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shard_that_waits_for_its_files_strands_nobody() {
+    let fixture = Fixture::start().await;
+    let shard = fixture.edge.directory().shard_of(&"news".parse().unwrap());
+    fixture.hold();
+    fixture.view.send_modify(|view| {
+        let hold = Arc::make_mut(view).hold.as_mut().unwrap();
+        hold.unloaded.extend(shard);
+    });
+    fixture.cut_off(&["news"]);
+    fixture.sleep_secs(20).await;
+    assert_eq!(fixture.edge.state().outages.current(), None);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn publishers_move_while_only_other_nodes_reach_the_leader() {
+    let fixture = Fixture::start().await;
+    fixture.cut_off(&["news"]);
+    assert_eq!(publish(&fixture).await, Ok(()));
+    fixture.sleep_secs(9).await;
+    assert_eq!(publish(&fixture).await, Err(Code::NotReady));
+    fixture.cut_off(&[]);
+    assert_eq!(publish(&fixture).await, Ok(()));
     fixture.close().await;
 }
 

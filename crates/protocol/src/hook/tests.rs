@@ -19,8 +19,8 @@ fn a_gap_without_a_topic_has_the_time_of_sending() {
 }
 
 #[test]
-fn the_gap_of_a_repair_has_only_its_reason() {
+fn the_gap_of_a_repair_has_the_fields_of_other_gaps_without_a_topic() {
     let (shard, counter) = (ShardId(0), 9);
     let body = body("orders", &HookBody::Repaired { shard, counter }, 0);
-    assert!(body.ends_with(br#""items":[{"type":"gap","reason":"data_loss"}]}"#));
+    assert!(body.ends_with(br#""items":[{"type":"gap","reason":"data_loss","missed":0}]}"#));
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use fanfare_broker::Broker;
 use fanfare_cluster::ClusterHandle;
 use fanfare_core::code::Code;
+use fanfare_core::fitness::Unfit;
 use fanfare_core::hook::Hooks;
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::receipt::Refusal;
@@ -146,6 +147,13 @@ impl StorageAdmin {
             );
             return Err(Refusal::new(Code::InvalidArgument, why).field("node"));
         };
+        if self.handle.unfit().get(&to.id) == Some(&Unfit::VotesOnly) {
+            let why = format!(
+                "{} has `votes_only`, and would give the shard away again: choose another node",
+                to.name
+            );
+            return Err(Refusal::new(Code::InvalidArgument, why).field("node"));
+        }
         let done = Changed {
             node: to.id,
             version: view.version,

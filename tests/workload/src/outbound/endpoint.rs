@@ -135,7 +135,7 @@ impl Endpoint {
             let items = vec![(topic, at, PostedItem::Notification)];
             return Ok((text(message, "token")?, items));
         }
-        if body["items"] == json!([{ "type": "gap", "reason": "data_loss" }]) {
+        if body["items"] == json!([{ "type": "gap", "reason": "data_loss", "missed": 0 }]) {
             return Ok((text(&body, "hook")?, Vec::new()));
         }
         let items = body["items"].as_array().context("there are no items")?;

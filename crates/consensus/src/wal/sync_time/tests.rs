@@ -22,6 +22,19 @@ fn one_slow_sync_among_quick_ones_is_soon_forgotten() {
 }
 
 #[test]
+fn a_stall_enters_the_average_only_if_it_is_repeated() {
+    let hand = Arc::new(ManualClock::default());
+    let time = SyncTime::by(hand.clone());
+    let averages = [1, 8_001, 1, 8_001, 8_001].map(|took| {
+        time.begin();
+        hand.advance(Duration::from_millis(took));
+        time.end(1, false);
+        time.average().unwrap().as_millis()
+    });
+    assert_eq!(averages, [1, 1, 1, 1, 1_001]);
+}
+
+#[test]
 fn a_stalled_sync_is_detected() {
     let hand = Arc::new(ManualClock::default());
     let time = SyncTime::by(hand.clone());

@@ -110,7 +110,9 @@ impl Flaws {
         for &other in reports.nodes.keys().filter(|other| **other != node) {
             let link = its.links.get(&other).copied().unwrap_or_default();
             let is_unknown = is_likely && link.round_trip.is_none();
-            self.extend((is_unknown || link.unheard >= timeout).then_some(Flaw::MissedBy(other)));
+            // Both times start at zero in a new process, so they differ once a call has arrived.
+            let is_uncalled = is_unknown && link.unheard >= link.unanswered;
+            self.extend((is_uncalled || link.unheard >= timeout).then_some(Flaw::MissedBy(other)));
             self.extend((is_unknown || link.unanswered >= timeout).then_some(Flaw::Misses(other)));
         }
         let edge_faults = reports.conditions().flat_map(|(_, any)| &any.edge_faults);

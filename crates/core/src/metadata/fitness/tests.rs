@@ -42,6 +42,14 @@ fn a_node_that_nobody_can_call_gives_up_its_shards_and_the_others_keep_theirs() 
     }
 }
 
+#[test]
+fn a_node_that_the_others_have_never_been_able_to_call_gives_up_its_shards() {
+    let mut cluster = Cluster::of(3);
+    cluster.block_from_start(&[(2, 1), (3, 1)]);
+    cluster.run(secs(10));
+    assert_eq!((cluster.leaders(), cluster.moves()), (vec![2, 2, 3], 1));
+}
+
 /// Tries every combination of the six directions.
 #[test]
 fn no_move_makes_a_shard_unreachable_for_a_node_and_a_pair_that_exchanges_calls_serves_all() {

@@ -112,7 +112,8 @@ impl State {
             Ok(receipt) => self.respond(Some(id), Event::Published { id, receipt }),
             Err(refusal) => {
                 // Libraries repeat these on the same connection, so only its end moves them.
-                if matches!(refusal.code, Code::NoQuorum | Code::OutcomeUnknown)
+                let codes = [Code::NoQuorum, Code::NotReady, Code::OutcomeUnknown];
+                if codes.contains(&refusal.code)
                     && let Some(topic) = &refusal.topic
                 {
                     self.stats.depend_on(&self.common.state.directory, topic);

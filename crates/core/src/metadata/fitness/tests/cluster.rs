@@ -55,6 +55,12 @@ impl Cluster {
         self.blocked = directions.to_vec();
     }
 
+    /// Blocks these directions as if no call in them had ever succeeded.
+    pub(super) fn block_from_start(&mut self, directions: &[(u64, u64)]) {
+        self.block(directions);
+        self.called.retain(|pair, _| !directions.contains(pair));
+    }
+
     /// Makes the disks of exactly these nodes hang.
     pub(super) fn hang(&mut self, hung: &[u64]) {
         for (id, node) in &mut self.nodes {
@@ -125,9 +131,11 @@ impl Cluster {
         let link = |other| Link {
             unanswered: silence((id, other)),
             unheard: silence((other, id)),
-            round_trip: Some(match self.far.contains(&id) || self.far.contains(&other) {
-                true => FAR,
-                false => Duration::from_millis(2),
+            round_trip: self.called.get(&(id, other)).map(|_| {
+                match self.far.contains(&id) || self.far.contains(&other) {
+                    true => FAR,
+                    false => Duration::from_millis(2),
+                }
             }),
         };
         let others = self.ids().into_iter().filter(|other| *other != id);
