@@ -4,7 +4,7 @@ import { advice, blockedByProxy, newCourse, retryAfter } from "./course.js";
 import { expiresIn } from "./credentials.js";
 import { failure } from "./failure.js";
 import { http } from "./http.js";
-import { FAST_PING_TIMEOUT, IDLE_TIMEOUT, MAX_STALLS, PING_DELAY, PING_TIMEOUT, REQUEST_TIMEOUT } from "./limits.js";
+import { FAST_PING_TIMEOUT, IDLE_TIMEOUT, MAX_FAILING, MAX_STALLS, PING_DELAY, PING_TIMEOUT, REQUEST_TIMEOUT } from "./limits.js";
 import { randomInt, clock } from "./wake.js";
 import { ws } from "./ws.js";
 
@@ -19,10 +19,12 @@ import { ws } from "./ws.js";
  * that it was sent with. `works` is set once it has delivered something. `pinged` is the time of the last ping, which may take
  * `timeout` milliseconds; until `received` is later, the status is `checking`, unless the ping was `routine`. `offer` is a
  * `refresh` that awaits its response. Once no message is in flight, the connection closes if it is `retiring`, and gets a new
- * token if it is `draining`.
+ * token if it is `draining`. `failing` is when the node first failed to reach a shard after its last ack. A
+ * connection that is `leaving` is replaced by one to the next node, unless subscriptions or joins hold it.
  * @typedef {{ via: To["via"], to: To, wire: import("../types/index.js").Wire, subs: Map<import("./subscriptions.js").Topic, { id: number, token: Token, ended?: End }>,
  *   received: number, works?: boolean, pinged: number, timeout: number, routine?: boolean, welcome?: any,
- *   token: Token, offer?: { id: number, token: Token, sent: number }, offerAt: number, retiring?: boolean, draining?: boolean }} Line
+ *   token: Token, offer?: { id: number, token: Token, sent: number }, offerAt: number, retiring?: boolean, draining?: boolean,
+ *   failing?: number, leaving?: boolean }} Line
  */
 
 /**
@@ -130,6 +132,9 @@ export function newConnection(tokens, { soon, due, id }, { transports, share, ..
       conn.works = true;
       if (conn === line) markHealthy();
     }
+    // A node that cannot serve ends its sessions, but a client that only publishes has none and must leave by itself.
+    if (type === "ack") conn.failing = 0;
+    conn.leaving ||= advice(frame) === "reroute" || (/no_quorum|outcome_unknown/.test(code) && clock() > (conn.failing ||= clock()) + MAX_FAILING);
     if (frame.expires_in_ms && !tokens.fixed) expiresIn(conn.token, frame.expires_in_ms);
     onFrame(conn, frame);
   }
@@ -230,9 +235,10 @@ export function newConnection(tokens, { soon, due, id }, { transports, share, ..
       if (!line) return;
 
       const usable = line.works || line.via === "post", overtaken = candidate?.works && ![...candidate.subs.values()].some((sub) => sub.id);
-      line.retiring = Boolean(overtaken || (held ? line.via === "post" : !usable || (idleSince && due(idleSince + IDLE_TIMEOUT))));
+      line.retiring = Boolean(overtaken || (held ? line.via === "post" : line.leaving || !usable || (idleSince && due(idleSince + IDLE_TIMEOUT))));
       // Messages in flight never use two connections.
       if (!line.retiring || inFlight) return;
+      if (line.leaving) address++;
       line.wire.close();
       [line, candidate] = [candidate, undefined];
       if (line) {

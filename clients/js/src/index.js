@@ -2,18 +2,18 @@
 // after each event and at the next deadline.
 
 // The order of these imports affects the compressed size, which test/size.js limits.
-import { addresses } from "./addresses.js";
+import { above, distance } from "./position.js";
 import { newScheduler } from "./scheduler.js";
+import { addresses } from "./addresses.js";
 import { newTokens } from "./credentials.js";
 import { defer, Failure, failure, guard } from "./failure.js";
+import { newWriter, publishMany } from "./writers.js";
+import { newRuns } from "./runs.js";
 import { CLOSE_MARGIN, CLOSE_WAIT, SUBSCRIBE_WAIT } from "./limits.js";
 import { newPublishing } from "./publishing.js";
-import { newWriter, publishMany } from "./writers.js";
-import { newReceipts } from "./receipts.js";
-import { above, distance } from "./position.js";
-import { newRuns } from "./runs.js";
 import { newConnection } from "./connection.js";
 import { newReading } from "./reading.js";
+import { newReceipts } from "./receipts.js";
 import { newSubscriptions } from "./subscriptions.js";
 import { newPatterns } from "./patterns.js";
 import { clock, onWake } from "./wake.js";

@@ -30,6 +30,8 @@ export const FAST_PING_TIMEOUT = 1500;
 /** The timeout of a `publish` or `refresh`, and the time after which an unused connection closes. */
 export const REQUEST_TIMEOUT = 10e3;
 export const IDLE_TIMEOUT = 10e3;
+/** How long a node may keep failing to reach shards before a publisher leaves it. One failure may only mean that a leader has changed. */
+export const MAX_FAILING = 2e3;
 
 // Tokens.
 

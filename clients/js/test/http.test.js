@@ -266,3 +266,68 @@ test("a message that reaches no node fails as unsent when the client closes, whe
     await Promise.all([assert.rejects(ack, { code: "closed", outcome: "not_placed" }), client.close(), pass(5100)]);
   }
 });
+
+const NODES = ["http://n1", "http://n2", "http://n3"];
+const STORED = { ack: { position: "7-1", reached: "durable", duplicate: false } };
+const DRAINING = { error: { code: "draining", outcome: "not_placed", advice: "reroute" } };
+const NO_QUORUM = { error: { code: "no_quorum", outcome: "not_placed", advice: "retry_later" } };
+const UNKNOWN = { error: { code: "outcome_unknown", outcome: "unknown", advice: "retry_same_key" } };
+
+/** A client that only publishes. Its nodes respond after `delay` with what `result` returns for each line, and `sent` has those lines. */
+function publisher(result, delay = 0) {
+  const sent = [];
+  async function fetch(url, { body }) {
+    const { host } = new URL(url), lines = (await body.text()).split("\n").map((text) => ({ host, ...JSON.parse(text) }));
+    sent.push(...lines);
+    await new Promise((done) => setTimeout(done, delay));
+    return new Response(lines.map((line, index) => JSON.stringify({ index, ...result(line) })).join("\n"));
+  }
+  return { client: scripted({ urls: NODES, fetch }).client, sent };
+}
+
+test("a publisher moves on by one node, however many lines advise it to, and keeps its order and keys", async () => {
+  const { client, sent } = publisher(({ host, topic }) => (host === "n1" && topic === "news" ? DRAINING : STORED));
+  const acks = [client.publish("other", 0), ...[1, 2, 3].map((data) => client.publish("news", data))];
+  await pass(2_000);
+  assert.deepEqual(sent.map(({ host, data }) => `${host} ${data}`), ["n1 0", "n1 1", "n1 2", "n1 3", "n2 1", "n2 2", "n2 3"]);
+  assert.deepEqual(sent.slice(4).map(({ key }) => key), sent.slice(1, 4).map(({ key }) => key));
+  await Promise.all(acks);
+});
+
+test("a publisher moves on by one node if a whole batch is refused", async () => {
+  const { client, requests } = scripted({ urls: NODES });
+  client.publish("news", 1);
+  await settle();
+  await requests[0].json(DRAINING.error, 503);
+  await pass(1_000);
+  assert.deepEqual(requests.map(({ url }) => url.host), ["n1", "n2"]);
+});
+
+for (const refusal of [NO_QUORUM, UNKNOWN]) {
+  test(`a publisher leaves a node whose attempts keep ending in ${refusal.error.code}`, async () => {
+    const { client, sent } = publisher(({ host }) => (host === "n1" ? refusal : STORED), 5_000);
+    const ack = client.publish("news", 1);
+    await pass(18_000);
+    assert.deepEqual(sent.map(({ host, key }) => [host, key]), ["n1", "n1", "n2"].map((host) => [host, sent[0].key]));
+    assert.equal(sent[2].key_age_ms >= 10_000, refusal === UNKNOWN);
+    await ack;
+  });
+}
+
+test("a publisher stays at a node that stores the messages of other shards", async () => {
+  const { client, sent } = publisher(({ topic }) => (topic === "down" ? NO_QUORUM : STORED), 1_000);
+  client.publish("down", 0).catch(() => {});
+  for (let n = 0; n < 40; n++) {
+    client.publish("news", n);
+    await pass(500);
+  }
+  assert.ok(sent.filter(({ topic }) => topic === "down").length > 3);
+  assert.deepEqual([...new Set(sent.map(({ host }) => host))], ["n1"]);
+});
+
+test("a publisher leaves a silent node", async () => {
+  const { client, requests } = scripted({ urls: NODES });
+  client.publish("news", 1);
+  await pass(11_000);
+  assert.deepEqual(requests.map(({ url, ended }) => [url.host, ended]), [["n1", true], ["n2", false]]);
+});
