@@ -10,9 +10,10 @@ from ._blocking_tokens import BlockingTokens
 from ._clock import chance, now
 from ._credentials import Credential
 from ._http import NOT_A_NODE, BlockingHttp, Ended
+from ._rotation import Rotation
 from .bulk import Bulk, Outgoing
 from .course import LAST_ATTEMPT, before_deadline
-from .failure import Ending, Failure, Json, Verdict, cut, server_error
+from .failure import Ending, Failure, Json, Verdict, cut
 from .message import Ack, read_ack
 from .outbox import BatchLimit, Draft, Due, Outbox, Timeouts, leaves_hole
 
@@ -33,17 +34,7 @@ class Nodes:
         self.http = http
         self.tokens = tokens
         self.limit = BatchLimit()
-        self._at = 0
-
-    @property
-    def url(self) -> str:
-        return self.urls[self._at]
-
-    def fail_over(self, ending: Ending) -> Ending:
-        """Switches to the next node if the error calls for that, and returns the error."""
-        if ending.kind != "told" or ending.advice == "reroute":
-            self._at = (self._at + 1) % len(self.urls)
-        return ending
+        self.rotation = Rotation(urls)
 
 
 class Batch:
@@ -154,16 +145,17 @@ class Batch:
         allowed = sending + max(due.draft.upload_time(due.age) for due in waiting.values())
         # An unreachable node is skipped immediately.
         for _ in nodes.urls:
-            url = f"{nodes.url}/v1/publish/batch?timeout={max(1, sending // 1000)}"
+            turn = nodes.rotation.turn
+            url = f"{nodes.rotation.url(turn)}/v1/publish/batch?timeout={max(1, sending // 1000)}"
             request_timeout = min(allowed, max(_GRACE * 1000, self._deadline - now())) / 1000 + _GRACE
             try:
                 for line in nodes.http.post_lines(url, lines, used.text, request_timeout):
-                    answer = line["ack"] if "ack" in line else nodes.fail_over(server_error(line["error"]))
+                    answer = nodes.rotation.on_line(turn, line, now())
                     self._on_answer(waiting[line["index"]], answer, used)
                     del waiting[line["index"]]
                 return cut("the node did not respond to every message")
             except Ended as ended:
-                ending = nodes.fail_over(ended.ending)
+                ending = nodes.rotation.on_error(turn, ended.ending, now())
             if ending.kind != "not_connected" or now() >= self._deadline:
                 break
         return ending

@@ -14,10 +14,11 @@ from ._clock import chance, now
 from ._credentials import Credential, Credentials
 from ._http import NOT_A_NODE, AsyncHttp, Ended
 from ._pending import Pending, Results
+from ._rotation import Rotation
 from ._session import Session
 from ._topics import Reader
 from .course import back_off, before_deadline, longest_back_off, without_network
-from .failure import Ending, Failure, Json, Verdict, cut, server_error, unexpected
+from .failure import Ending, Failure, Json, Verdict, cut, unexpected
 from .message import read_ack
 from .outbox import BatchLimit, Draft, Due, leaves_hole
 
@@ -57,7 +58,7 @@ class Sender:
         self._on_change = on_change
         self._gated: deque[_Gated] = deque()
         self._limit = BatchLimit()
-        self._url = 0
+        self._rotation = Rotation(urls)
         self._post: asyncio.Task[None] | None = None
         # Whether that request has got past connecting, so that a node may have its messages.
         self._is_post_sent = False
@@ -221,24 +222,19 @@ class Sender:
         request_timeout += max(due.draft.upload_time(due.age) for due in waiting.values()) / 1000
         # An unreachable node is skipped immediately, because a backoff after each would delay failover.
         for _ in self._urls:
-            url = f"{self._urls[self._url]}/v1/publish/batch"
+            turn = self._rotation.turn
+            url = f"{self._rotation.url(turn)}/v1/publish/batch"
             try:
                 async for line in self._http.post_lines(
                     url, lines, credential.text, request_timeout, connect_timeout, self._on_send
                 ):
                     due = waiting[line["index"]]
-                    answer = line["ack"] if "ack" in line else self._fail_over(server_error(line["error"]))
+                    answer = self._rotation.on_line(turn, line, now())
                     self.on_answer(due.id, due.draft.topic, answer, credential)
                     del waiting[line["index"]]
                 return cut("the node did not respond to every message")
             except Ended as ended:
-                ending = self._fail_over(ended.ending)
+                ending = self._rotation.on_error(turn, ended.ending, now())
             if ending.kind != "not_connected" or now() - began > timeouts.refused:
                 break
-        return ending
-
-    def _fail_over(self, ending: Ending) -> Ending:
-        """Switches to the next node if the error calls for that, and returns the error."""
-        if ending.kind != "told" or ending.advice == "reroute":
-            self._url = (self._url + 1) % len(self._urls)
         return ending

@@ -264,10 +264,12 @@ class Publisher:
                 raise credentials.identity_end.failure(topic=request.topic)
             if used is None:
                 raise request.without_token()
+            turn = nodes.rotation.turn
+            url = nodes.rotation.url(turn) + path
             try:
-                body = send(nodes.url + path, request.params, used.text, request.timeout(now()) + extra)
+                body = send(url, request.params, used.text, request.timeout(now()) + extra)
             except Ended as ended:
-                ending = nodes.fail_over(ended.ending)
+                ending = nodes.rotation.on_error(turn, ended.ending, now())
             else:
                 with tokens.lock:
                     credentials.on_accepted(used)
