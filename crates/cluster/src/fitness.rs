@@ -45,9 +45,12 @@ impl Shared {
     pub(crate) fn condition(&self) -> Condition {
         let now = self.deps.clock().now();
         let (detector, callers) = (self.detector.lock().clone(), self.callers.lock().clone());
+        let connects = self.connects.lock().clone();
         let link = |node: NodeId| {
             let link = Link {
-                unanswered: detector.silence(node, now)?,
+                unanswered: detector
+                    .silence(node, now)?
+                    .max(connects.silence(node, now)?),
                 unheard: callers.silence(node, now)?,
                 round_trip: self
                     .round_trips
@@ -199,7 +202,7 @@ impl ClusterHandle {
     #[must_use]
     pub fn faults(&self) -> Vec<Fault> {
         let verdict = Arc::clone(&self.shared().verdict.borrow());
-        fitness::faults(&self.conditions(), &verdict.distant)
+        fitness::faults(&self.conditions(), &verdict)
     }
 
     /// Transfers the metadata leadership, if this node has it and a voter on an active node can

@@ -1,5 +1,5 @@
-//! Sends heartbeats to all nodes in the view, and records theirs. Each node has at most one request
-//! in flight, so a hung node delays no other.
+//! Sends heartbeats to all nodes in the view, and records theirs. Each node has at most one request,
+//! and one trial connection, in flight, so a hung node delays no other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,28 +31,50 @@ pub struct PeerState {
     pub away: bool,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Check {
+    Call(NodeId),
+    Connect(NodeId),
+}
+
 /// Sends heartbeats until it is cancelled.
 pub(crate) async fn heartbeat(shared: Arc<Shared>) {
-    let mut calls: FuturesUnordered<BoxFuture<'static, NodeId>> = FuturesUnordered::new();
-    let mut busy: BTreeSet<NodeId> = BTreeSet::new();
+    let mut calls: FuturesUnordered<BoxFuture<'static, Check>> = FuturesUnordered::new();
+    let mut busy: BTreeSet<Check> = BTreeSet::new();
     let mut next = shared.deps.clock().now();
     loop {
         tokio::select! {
             biased;
-            Some(node) = calls.next() => {
-                busy.remove(&node);
+            Some(check) = calls.next() => {
+                busy.remove(&check);
             }
             () = shared.renewals.news() => next = shared.deps.clock().now(),
             () = shared.deps.clock().sleep_until(next) => {
                 next = shared.deps.clock().now().saturating_add(shared.config.times.heartbeat);
                 for node in shared.watch() {
-                    if busy.insert(node) {
-                        calls.push(call(Arc::clone(&shared), node).boxed());
+                    if busy.insert(Check::Call(node)) {
+                        calls.push(call(Arc::clone(&shared), node).map(Check::Call).boxed());
+                    }
+                    if busy.insert(Check::Connect(node)) {
+                        calls.push(connect(Arc::clone(&shared), node).map(Check::Connect).boxed());
                     }
                 }
             }
         }
     }
+}
+
+/// Checks that new connections to `node` work, if one has failed. The heartbeats' own attempts show that for
+/// a node that does not respond at all.
+async fn connect(shared: Arc<Shared>, node: NodeId) -> NodeId {
+    let clock = shared.deps.clock();
+    let responds = shared.detector.lock().is_alive(node, clock.now());
+    if let Some(target) = shared.deps.routes.node(node).filter(|_| responds)
+        && shared.deps.dial.can_connect(&target.address).await
+    {
+        shared.connects.lock().record_message(node, clock.now());
+    }
+    node
 }
 
 async fn call(shared: Arc<Shared>, node: NodeId) -> NodeId {
@@ -102,6 +124,7 @@ impl Shared {
         let now = self.deps.clock().now();
         self.detector.lock().tick(&others, now);
         self.callers.lock().tick(&others, now);
+        self.connects.lock().tick(&others, now);
         self.round_trips
             .lock()
             .retain(|node, _| others.contains(node));
@@ -135,6 +158,10 @@ impl Shared {
         let now = self.deps.clock().now();
         if self.callers.lock().silence(node, now).is_none() {
             return;
+        }
+        // A node that responds again has just accepted a connection.
+        if !self.detector.lock().is_alive(node, now) {
+            self.connects.lock().record_message(node, now);
         }
         self.detector.lock().record_message(node, now);
         self.round_trips

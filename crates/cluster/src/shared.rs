@@ -65,6 +65,8 @@ pub(crate) struct Shared {
     pub(crate) detector: Mutex<Detector>,
     /// Records the heartbeats that arrive from other nodes.
     pub(crate) callers: Mutex<Detector>,
+    /// Records when this node last had no trouble opening a connection to each node.
+    pub(crate) connects: Mutex<Detector>,
     /// The round trips to each node that has responded.
     pub(crate) round_trips: Mutex<BTreeMap<NodeId, RoundTrips>>,
     /// The last heartbeat of each node.
@@ -142,6 +144,7 @@ impl Shared {
             hint: Mutex::new(None),
             hint_file: WriteLock::default(),
             callers: Mutex::new(detector.clone()),
+            connects: Mutex::new(detector.clone()),
             detector: Mutex::new(detector),
             round_trips: Mutex::default(),
             heartbeats: Mutex::new(BTreeMap::new()),

@@ -54,6 +54,10 @@ pub trait Members: Send + Sync + 'static {
 /// calls to an unreachable address fail with [`CallError::Unreachable`].
 pub trait Dial: Send + Sync + 'static {
     fn members(&self, address: &str) -> Arc<dyn Members>;
+
+    /// Returns false if this node has failed to open a connection to `address`, for any kind of call, and
+    /// fails again now. Nothing is tried while the last attempt has succeeded.
+    fn can_connect(&self, address: &str) -> BoxFuture<'static, bool>;
 }
 
 /// The sender and receiver of a call. A node refuses a call that is not meant for it.

@@ -122,6 +122,10 @@ struct Remote {
 }
 
 impl Dial for Caller {
+    fn can_connect(&self, _: &str) -> BoxFuture<'static, bool> {
+        Box::pin(async { true })
+    }
+
     fn members(&self, address: &str) -> Arc<dyn Members> {
         Arc::new(Remote {
             net: self.net.clone(),

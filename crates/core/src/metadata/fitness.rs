@@ -30,6 +30,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 pub use condition::{Condition, EdgeFault, Link, NodeReport, Reports, RoundTrips, Unfit, latency};
+use faults::LinkHistory;
 pub use faults::{Fault, faults};
 use flaws::{Certainty, Flaw, Flaws};
 use outliers::Outliers;
@@ -63,6 +64,8 @@ pub struct Verdict {
     pub slow: BTreeSet<NodeId>,
     /// The nodes that need much longer than most to reach a majority.
     pub distant: BTreeSet<NodeId>,
+    /// The directions in which calls have failed repeatedly a moment ago.
+    pub faltering: BTreeSet<(NodeId, NodeId)>,
     pub successors: Successors,
 }
 
@@ -73,6 +76,7 @@ pub struct Fitness {
     recovery_time: Duration,
     slow: Outliers,
     distant: Outliers,
+    links: LinkHistory,
     /// When each likely flaw of each node was last seen.
     likely: BTreeMap<NodeId, BTreeMap<Flaw, Duration>>,
     /// Since when each node has been better than this one.
@@ -99,6 +103,7 @@ impl Fitness {
             slow: Outliers::new(stable_period, FAST_SYNC),
             // A round trip is already the shortest of ten seconds, and varies much less than a sync.
             distant: Outliers::new(stable_period / 3, NEAR),
+            links: LinkHistory::default(),
             likely: BTreeMap::new(),
             better_since: BTreeMap::new(),
             last_fault: None,
@@ -110,6 +115,7 @@ impl Fitness {
         let mut verdict = Verdict {
             slow: self.slow.round(now, &reports.syncs()),
             distant: self.distant.round(now, &reports.majority_round_trips()),
+            faltering: self.links.round(now, reports),
             ..Verdict::default()
         };
         let flaws = |node, certainty| {

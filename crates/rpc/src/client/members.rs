@@ -41,6 +41,20 @@ impl Dial for PeerClients {
             view: self.view().clone(),
         })
     }
+
+    fn can_connect(&self, address: &str) -> BoxFuture<'static, bool> {
+        let dialer = self.dialer();
+        let timeout = dialer.settings.connect_timeout;
+        let attempt = self
+            .has_failed_to_dial(address)
+            .then(|| dialer.connector.connect(address));
+        Box::pin(async move {
+            let Some(attempt) = attempt else {
+                return true;
+            };
+            matches!(tokio::time::timeout(timeout, attempt).await, Ok(Ok(_)))
+        })
+    }
 }
 
 #[derive(Clone)]

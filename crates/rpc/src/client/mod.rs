@@ -9,6 +9,8 @@ mod channel;
 #[cfg(feature = "node")]
 mod edges;
 #[cfg(feature = "node")]
+mod failed_dials;
+#[cfg(feature = "node")]
 mod failure;
 #[cfg(feature = "node")]
 mod generations;

@@ -14,6 +14,7 @@ use crate::identity::Local;
 use crate::peer::{Peer, Peers};
 
 use super::channel::{ClientSettings, Dialer, Lanes};
+use super::failed_dials::FailedDials;
 use super::generations::{At, Generations};
 use super::lane::Lane;
 use super::remote::Remote;
@@ -37,6 +38,7 @@ struct Inner {
     own: Arc<dyn Peer>,
     local: Local,
     dialer: Dialer,
+    dials: Arc<FailedDials>,
     generations: Generations,
     /// The connections to each node, with the most recently used last.
     nodes: Mutex<BTreeMap<NodeId, Vec<(At, Lanes)>>>,
@@ -57,14 +59,16 @@ impl PeerClients {
         tasks: impl Into<Tasks>,
         settings: ClientSettings,
     ) -> Self {
+        let dials = Arc::new(FailedDials::new(connector));
         let inner = Inner {
             own,
             local,
             dialer: Dialer {
-                connector,
+                connector: dials.clone(),
                 tasks: tasks.into(),
                 settings,
             },
+            dials,
             generations: Generations::default(),
             nodes: Mutex::default(),
             addresses: Mutex::default(),
@@ -123,6 +127,11 @@ impl PeerClients {
 
     pub(super) fn dialer(&self) -> &Dialer {
         &self.inner.dialer
+    }
+
+    /// Returns true if the last attempt to connect to `address` has failed.
+    pub(super) fn has_failed_to_dial(&self, address: &str) -> bool {
+        self.inner.dials.has_failed(address)
     }
 
     /// Returns the connections to that generation of the node, or `None` if the address is not

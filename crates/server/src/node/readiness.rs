@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fanfare_cluster::ClusterHandle;
 use fanfare_core::id::{NodeId, ShardId};
-use fanfare_core::outage::Coverage;
+use fanfare_core::outage::{Coverage, ServedElsewhere};
 use fanfare_core::readiness::{Other, Reach, Readiness, ReadinessInput, Reason};
 use fanfare_core::replica_lag::{LagMeter, Lags};
 use fanfare_core::view::View;
@@ -114,6 +114,13 @@ fn facts(
     let lag = lags.own(me, ready.map(|(node, _)| *node));
     publish_condition(shared, handle, &view, lags);
     let nodes = view.member_nodes().count();
+    // An unready node reports no reach, but the nodes that can call it serve the shards that it leads.
+    let uncalled = seen.values().filter(|seen| seen.is_heard && !seen.alive);
+    let replicas = uncalled.flat_map(|seen| &seen.heartbeat.replicas);
+    let led_there: Vec<ShardId> = replicas
+        .filter(|row| row.leads)
+        .map(|row| row.shard)
+        .collect();
     let heard = seen.into_values().filter(|seen| seen.is_heard);
     let log = shared.groups.store.log();
     let input = ReadinessInput {
@@ -136,9 +143,13 @@ fn facts(
     };
     let led = view.shards.iter().zip(&shards);
     let led = led.filter_map(|(row, its)| Some((row.id, (its.term, its.leader?))));
+    let mut elsewhere = input.served_elsewhere(input.others.len() + 1, nodes);
+    if let ServedElsewhere::Shards(served) = &mut elsewhere {
+        served.extend(led_there);
+    }
     edge.set_coverage(Coverage {
         here: led.collect(),
-        elsewhere: input.served_elsewhere(input.others.len() + 1, nodes),
+        elsewhere,
     });
     input
 }

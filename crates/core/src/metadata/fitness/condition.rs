@@ -72,7 +72,7 @@ impl fmt::Display for Unfit {
 /// One node's measurements of its link to another storage node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Link {
-    /// How long this node's own calls have got no response.
+    /// How long this node's own calls have got no response, or its new connections have failed.
     pub unanswered: Duration,
     /// How long no call of the other node has arrived.
     pub unheard: Duration,

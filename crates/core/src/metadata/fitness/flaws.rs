@@ -14,6 +14,8 @@ pub(super) const HUNG_AFTER: Duration = Duration::from_secs(2);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Flaw {
     HungDisk,
+    /// This node can call no other, so it cannot lead however many can call it.
+    CallsNobody,
     FullDisk,
     /// That storage node or edge node cannot call this node, so its clients are not served.
     MissedBy(NodeId),
@@ -25,19 +27,20 @@ pub(super) enum Flaw {
 }
 
 /// The number of different grades.
-pub(super) const GRADES: usize = 7;
+pub(super) const GRADES: usize = 8;
 
 impl Flaw {
     /// Returns the place of the flaw's kind in the order of gravity.
     const fn grade(self) -> usize {
         match self {
             Self::HungDisk => 0,
-            Self::FullDisk => 1,
-            Self::MissedBy(_) => 2,
-            Self::Misses(_) => 3,
-            Self::VotesOnly => 4,
-            Self::Distant => 5,
-            Self::SlowDisk => 6,
+            Self::CallsNobody => 1,
+            Self::FullDisk => 2,
+            Self::MissedBy(_) => 3,
+            Self::Misses(_) => 4,
+            Self::VotesOnly => 5,
+            Self::Distant => 6,
+            Self::SlowDisk => 7,
         }
     }
 
@@ -45,7 +48,7 @@ impl Flaw {
         match self {
             Self::HungDisk => Unfit::HungDisk,
             Self::FullDisk => Unfit::FullDisk,
-            Self::MissedBy(_) | Self::Misses(_) => Unfit::BrokenLink,
+            Self::CallsNobody | Self::MissedBy(_) | Self::Misses(_) => Unfit::BrokenLink,
             Self::VotesOnly => Unfit::VotesOnly,
             Self::Distant => Unfit::Distant,
             Self::SlowDisk => Unfit::SlowDisk,
@@ -70,7 +73,9 @@ impl Flaws {
     pub(super) fn of(node: NodeId, judge: NodeId, reports: &Reports, certainty: Certainty) -> Self {
         let Some((_, report)) = reports.current().find(|(id, _)| *id == node) else {
             // A silent node can store nothing for this one.
-            return [Flaw::HungDisk, Flaw::FullDisk].into_iter().collect();
+            return [Flaw::HungDisk, Flaw::CallsNobody, Flaw::FullDisk]
+                .into_iter()
+                .collect();
         };
         let mut flaws = Self::default();
         flaws.extend(report.is_full.then_some(Flaw::FullDisk));
@@ -112,9 +117,15 @@ impl Flaws {
             let is_unknown = is_likely && link.round_trip.is_none();
             // Both times start at zero in a new process, so they differ once a call has arrived.
             let is_uncalled = is_unknown && link.unheard >= link.unanswered;
-            self.extend((is_uncalled || link.unheard >= timeout).then_some(Flaw::MissedBy(other)));
+            // Its heartbeats may arrive while its new connections fail, which only that node knows.
+            let of_other = reports.conditions().find(|(id, _)| *id == other);
+            let back = of_other.and_then(|(_, its)| its.links.get(&node));
+            let silence = back.map_or(link.unheard, |back| back.unanswered.max(link.unheard));
+            self.extend((is_uncalled || silence >= timeout).then_some(Flaw::MissedBy(other)));
             self.extend((is_unknown || link.unanswered >= timeout).then_some(Flaw::Misses(other)));
         }
+        let missed = self.missed().count();
+        self.extend((missed > 0 && missed + 1 == reports.nodes.len()).then_some(Flaw::CallsNobody));
         let edge_faults = reports.conditions().flat_map(|(_, any)| &any.edge_faults);
         let own = edge_faults.filter(|fault| fault.target == node);
         self.extend(own.map(|fault| Flaw::MissedBy(fault.edge)));

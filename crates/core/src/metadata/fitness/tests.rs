@@ -50,6 +50,38 @@ fn a_node_that_the_others_have_never_been_able_to_call_gives_up_its_shards() {
     assert_eq!((cluster.leaders(), cluster.moves()), (vec![2, 2, 3], 1));
 }
 
+#[test]
+fn a_node_that_calls_nobody_is_the_only_one_that_should_not_lead() {
+    let mut cluster = Cluster::of(5);
+    cluster.block(&[(5, 1), (5, 2), (5, 3), (5, 4)]);
+    cluster.run(secs(10));
+    assert_eq!(cluster.unfit(1), [(5, Unfit::BrokenLink)]);
+}
+
+#[test]
+fn a_link_is_broken_while_its_heartbeats_work_but_new_connections_fail() {
+    let mut cluster = Cluster::of(3);
+    cluster.refuse_new_connections((2, 1));
+    cluster.run(secs(6));
+    assert_eq!(
+        (cluster.leaders(), cluster.faults(1)),
+        (vec![3, 3, 3], vec![broken(2, 1)])
+    );
+}
+
+#[test]
+fn a_link_that_fails_again_is_still_a_fault_while_it_works() {
+    let mut cluster = Cluster::of(3);
+    let faults = [5, 15, 25].map(|up| {
+        cluster.block(&[(1, 2)]);
+        cluster.run(secs(5));
+        cluster.block(&[]);
+        cluster.run(secs(up));
+        cluster.faults(3)
+    });
+    assert_eq!(faults, [vec![], vec![broken(1, 2)], vec![]]);
+}
+
 /// Tries every combination of the six directions.
 #[test]
 fn no_move_makes_a_shard_unreachable_for_a_node_and_a_pair_that_exchanges_calls_serves_all() {

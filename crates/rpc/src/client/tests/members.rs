@@ -102,3 +102,36 @@ async fn a_node_reports_its_copies() {
     assert_eq!(copies[1].voters, [ReplicaId(1), ReplicaId(2)]);
     assert!(copies[0].serves && !copies[1].serves);
 }
+
+/// A firewall that refuses new connections while it is closed, and keeps the open ones.
+#[derive(Default)]
+struct Firewall(Mutex<bool>);
+
+impl Connector for Firewall {
+    fn connect(&self, address: &str) -> BoxFuture<'static, std::io::Result<fanfare_host::Stream>> {
+        match *self.0.lock() {
+            true => machine().connect(&nowhere()),
+            false => machine().connect(address),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_connection_is_known_although_the_heartbeats_still_work() {
+    let (pair, firewall) = (pair(), Arc::new(Firewall::default()));
+    let (clients, address) = (
+        clients(&pair.caller, firewall.clone()),
+        &pair.served.address,
+    );
+    let members = clients.members(address);
+    assert!(members.copies(envelope(2)).await.is_ok());
+    *firewall.0.lock() = true;
+    assert!(clients.can_connect(address).await, "none was needed");
+    let (_drafts, sent) = mpsc::channel(1);
+    let mut responses = clients.peer(NodeId(2)).unwrap().publish(sent);
+    assert!(responses.recv().await.is_none());
+    assert!(members.copies(envelope(2)).await.is_ok());
+    assert!(!clients.can_connect(address).await);
+    *firewall.0.lock() = false;
+    assert!(clients.can_connect(address).await);
+}

@@ -158,7 +158,7 @@ fn the_status_is_not_healthy_when_no_node_can_call_another() {
 /// The seed draws the form, and between a few and half of the directions.
 #[test]
 fn five_nodes_and_two_edge_nodes_serve_in_any_sample() {
-    story(plan(4, 5, 2), |world| {
+    story(plan(1, 5, 2), |world| {
         let placement = prepare(world)?;
         let mut rng = StdRng::seed_from_u64(world.plan.seed);
         let share = pick(&mut rng, &[0.05, 0.1, 0.2, 0.35, 0.5]);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use fanfare_client::ShardId;
 use fanfare_sim::disk::Hang;
 use fanfare_sim::plan::Plan;
 use fanfare_sim::probes::{Probes, Service};
@@ -141,6 +142,12 @@ fn a_distant_node_that_only_votes_leads_nothing_in_a_healthy_cluster() {
         }
         ensure!(metadata_leader(world, 1)? != VOTER, "it leads the metadata");
         await_health(world)?;
+        let name = world.places[VOTER].name.clone();
+        let transfer = world.administer(1, async move |admin| {
+            admin.transfer(ShardId(0), &name).await
+        });
+        let refusal = format!("{transfer:?}");
+        ensure!(refusal.contains("votes_only"), "{refusal}");
         let (probes, began) = (Probes::begin(world)?, world.now());
         world.kill(1);
         world.pass(secs(15))?;

@@ -26,6 +26,8 @@ pub(super) struct Cluster {
     called: BTreeMap<(u64, u64), Duration>,
     leaders: Vec<u64>,
     moves: usize,
+    /// The directions in which only new connections fail, and since when.
+    refused: Vec<((u64, u64), Duration)>,
     pub(super) far: Vec<u64>,
     pub(super) votes_only: Vec<u64>,
     /// The nodes of an earlier release, which report no condition.
@@ -61,6 +63,10 @@ impl Cluster {
         self.called.retain(|pair, _| !directions.contains(pair));
     }
 
+    pub(super) fn refuse_new_connections(&mut self, direction: (u64, u64)) {
+        self.refused.push((direction, self.now));
+    }
+
     /// Makes the disks of exactly these nodes hang.
     pub(super) fn hang(&mut self, hung: &[u64]) {
         for (id, node) in &mut self.nodes {
@@ -88,7 +94,7 @@ impl Cluster {
     }
 
     pub(super) fn faults(&self, node: u64) -> Vec<Fault> {
-        faults(&self.reports(node), &self.verdict(node).distant)
+        faults(&self.reports(node), self.verdict(node))
     }
 
     pub(super) fn run(&mut self, time: Duration) {
@@ -129,7 +135,10 @@ impl Cluster {
         let silence =
             |direction| self.now - self.called.get(&direction).copied().unwrap_or_default();
         let link = |other| Link {
-            unanswered: silence((id, other)),
+            unanswered: match self.refused.iter().find(|(its, _)| *its == (id, other)) {
+                Some((_, since)) => self.now - *since,
+                None => silence((id, other)),
+            },
             unheard: silence((other, id)),
             round_trip: self.called.get(&(id, other)).map(|_| {
                 match self.far.contains(&id) || self.far.contains(&other) {
@@ -183,7 +192,9 @@ impl Cluster {
                     && !self.blocked.contains(&(leader, node.0))
             });
             let better = better.min_by_key(|node| successors.rank(**node));
-            let may_return = self.blocked.is_empty() && !unfit.contains_key(&NodeId(preferred));
+            let may_return = self.blocked.is_empty()
+                && self.refused.is_empty()
+                && !unfit.contains_key(&NodeId(preferred));
             let next = better
                 .map(|node| node.0)
                 .or(may_return.then_some(preferred));
