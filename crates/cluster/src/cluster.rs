@@ -140,7 +140,10 @@ impl Cluster {
         shared.run(renew::renew(Arc::clone(shared), identity));
         shared.run(renew::learn(Arc::clone(shared)));
         shared.run(heartbeats::heartbeat(Arc::clone(shared)));
-        shared.run(crate::fitness::judge(Arc::clone(shared), identity.node));
+        shared.run(crate::fitness::compare_nodes(
+            Arc::clone(shared),
+            identity.node,
+        ));
         shared.run(controller::control(Arc::clone(shared)));
         shared.run(keep_hint::follow(Arc::clone(shared)));
         shared.run(repair::follow(Arc::clone(shared), identity));

@@ -22,8 +22,8 @@ const MAX_SUCCESSOR_LAG: u64 = 64;
 /// The timeout for the transfer, and again for the successor's election.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Judges the nodes twice in each interval of heartbeats, until it is cancelled.
-pub(crate) async fn judge(shared: Arc<Shared>, me: NodeId) {
+/// Compares the nodes twice in each interval of heartbeats, until it is cancelled.
+pub(crate) async fn compare_nodes(shared: Arc<Shared>, me: NodeId) {
     let times = shared.config.times;
     let mut fitness = Fitness::new(me, times.stable_period);
     loop {

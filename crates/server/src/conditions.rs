@@ -17,7 +17,7 @@ pub(crate) fn name(view: &View, id: NodeId) -> String {
     node.map_or_else(|| id.to_string(), |node| node.name.clone())
 }
 
-/// Judges all replicas by the latest heartbeats. `own` lists the replicas on this node.
+/// Measures the lag of all replicas by the latest heartbeats. `own` lists the replicas on this node.
 pub(crate) fn measure_lags(
     meter: &mut LagMeter,
     now: Duration,

@@ -110,7 +110,7 @@ impl Fitness {
         }
     }
 
-    /// Judges the reports of all storage nodes, including this one. Call this several times a second.
+    /// Compares the reports of all storage nodes, including this one. Call this several times a second.
     pub fn round(&mut self, now: Duration, reports: &Reports) -> Verdict {
         let mut verdict = Verdict {
             slow: self.slow.round(now, &reports.syncs()),

@@ -204,8 +204,8 @@ impl Readiness {
         let time = self.time;
         let mut problems = facts.problems();
         let is_out = self.unready.is_some() && !problems.is_empty();
-        let patience = self.grace_period(Reason::NoLeader);
-        if self.catch_up.holds_back(time, facts.lag, is_out, patience) {
+        let timeout = self.grace_period(Reason::NoLeader);
+        if self.catch_up.holds_back(time, facts.lag, is_out, timeout) {
             problems.push(Reason::CatchingUp);
         }
         self.since.retain(|problem, _| problems.contains(problem));

@@ -1,7 +1,7 @@
 //! Decides which replicas are so far behind that their shard could not rely on them at once.
 //!
 //! A count of entries does not show that, because one entry may be a megabyte, and a replica that
-//! receives nothing in a quiet shard lacks only a few. Every node judges all replicas from the
+//! receives nothing in a quiet shard lacks only a few. Every node measures all replicas from the
 //! heartbeats. The test by time needs only what older releases report too.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -85,7 +85,7 @@ struct Lag {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lags {
     behind: Vec<Lag>,
-    /// The replicas that cannot be judged, because their shard has no leader.
+    /// The replicas that cannot be measured, because their shard has no leader.
     unled: Vec<Replica>,
 }
 
@@ -125,7 +125,7 @@ impl Lags {
         (sum.replicas > 0).then_some(sum)
     }
 
-    /// Judges the node `me`, given the other nodes that are ready.
+    /// Returns the lag of the node `me`, given the other nodes that are ready.
     pub fn own(&self, me: NodeId, mut ready: impl Iterator<Item = NodeId>) -> OwnLag {
         let is_behind = |node| self.of(node).any(|lag| lag.need != Need::Extra);
         OwnLag {
@@ -152,7 +152,7 @@ pub struct LagMeter {
 }
 
 impl LagMeter {
-    /// Judges every replica in the view, by the `reports` of the nodes that are `heard`. Call this
+    /// Measures every replica in the view, by the `reports` of the nodes that are `heard`. Call this
     /// several times a second.
     pub fn measure<'a>(
         &mut self,

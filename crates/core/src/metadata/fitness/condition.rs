@@ -119,7 +119,7 @@ pub struct NodeReport {
     pub condition: Option<Condition>,
 }
 
-/// The latest reports of all storage nodes, including the one that judges them.
+/// The latest reports of all storage nodes, including this one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reports {
     pub nodes: BTreeMap<NodeId, NodeReport>,

@@ -45,7 +45,7 @@ pub fn faults(reports: &Reports, verdict: &Verdict) -> Vec<Fault> {
         faults.extend(of_edges.cloned().map(Fault::BrokenEdgeLink));
         let stall = condition.stall;
         faults.extend((stall >= HUNG_AFTER).then_some(Fault::HungDisk { node, stall }));
-        // A node that has just started has not judged the others yet, but they have judged themselves.
+        // A node that has just started has not found the distant nodes yet, but each reports that itself.
         let is_distant = distant.contains(&node) || condition.unfit == Some(Unfit::Distant);
         let round_trip = reports.majority_round_trip(node);
         let round_trip = round_trip.filter(|time| is_distant && *time >= super::NEAR);

@@ -69,8 +69,8 @@ pub(super) enum Certainty {
 pub(super) struct Flaws(BTreeSet<Flaw>);
 
 impl Flaws {
-    /// Returns the flaws that the reports show for `node`, as `judge` sees them.
-    pub(super) fn of(node: NodeId, judge: NodeId, reports: &Reports, certainty: Certainty) -> Self {
+    /// Returns the flaws that the reports show for `node`, as the node `me` sees them.
+    pub(super) fn of(node: NodeId, me: NodeId, reports: &Reports, certainty: Certainty) -> Self {
         let Some((_, report)) = reports.current().find(|(id, _)| *id == node) else {
             // A silent node can store nothing for this one.
             return [Flaw::HungDisk, Flaw::CallsNobody, Flaw::FullDisk]
@@ -80,9 +80,9 @@ impl Flaws {
         let mut flaws = Self::default();
         flaws.extend(report.is_full.then_some(Flaw::FullDisk));
         let Some(condition) = &report.condition else {
-            // A node of an earlier release may have the same broken links as the judge.
-            if let Some(own) = reports.condition(judge) {
-                flaws.add_links(judge, own, reports, certainty);
+            // A node of an earlier release may have the same broken links as this node.
+            if let Some(own) = reports.condition(me) {
+                flaws.add_links(me, own, reports, certainty);
             }
             return flaws;
         };
@@ -93,7 +93,7 @@ impl Flaws {
         flaws.extend((condition.stall >= hung_after).then_some(Flaw::HungDisk));
         flaws.extend(condition.votes_only.then_some(Flaw::VotesOnly));
         flaws.add_links(node, condition, reports, certainty);
-        if node != judge {
+        if node != me {
             let reported = [Flaw::Distant, Flaw::SlowDisk].into_iter();
             flaws.extend(reported.filter(|flaw| condition.unfit == Some(flaw.reason())));
         }

@@ -16,7 +16,7 @@ pub(super) struct Peer {
 }
 
 impl Peer {
-    /// `hung` is the judging node if its disk hangs, which keeps it from voting.
+    /// `hung` is this node if its disk hangs, because such a node cannot vote.
     pub(super) fn new(
         flaws: &Flaws,
         is_better: bool,

@@ -1,4 +1,4 @@
-//! Stories of clusters whose nodes judge each other four times a second.
+//! Stories of clusters whose nodes compare themselves with each other four times a second.
 
 mod cluster;
 

@@ -1,3 +1,5 @@
+//! Tests of what a node does when its old cluster calls it.
+
 use super::*;
 use crate::level::KNOWN;
 use crate::testing::cluster_at;

@@ -1,3 +1,5 @@
+//! Tests of when a shard is stranded, and which clients then move.
+
 use super::*;
 
 const A: ShardId = ShardId(0);

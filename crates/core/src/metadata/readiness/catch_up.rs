@@ -39,20 +39,20 @@ impl Since {
 
 impl CatchUp {
     /// Returns true if the node must be unready for its lag. `is_out` says that it is unready for
-    /// another problem. `patience` is how long it waits for an election, or for another ready node.
+    /// another problem. `timeout` is how long it waits for an election, or for another ready node.
     pub(super) fn holds_back(
         &mut self,
         now: Duration,
         lag: OwnLag,
         is_out: bool,
-        patience: Duration,
+        timeout: Duration,
     ) -> bool {
         let unknown = self
             .unknown
             .update(now, lag.is_unknown && !lag.is_behind && !is_out);
         let alone = self.alone.update(now, !lag.has_stand_in && !is_out);
         let copying = self.copying.update(now, lag.is_copying);
-        let is_brief = |time: Duration| time < patience;
+        let is_brief = |time: Duration| time < timeout;
         // An election may hide a lag, but a shard that stays without a leader must not hold the node.
         let waits = lag.is_behind || (lag.has_stand_in && unknown.is_some_and(is_brief));
         if is_out {

@@ -1,3 +1,5 @@
+//! Tests of the detection of slow nodes, in rounds of one second.
+
 use super::*;
 use crate::fitness::{FAST_SYNC, latency};
 
