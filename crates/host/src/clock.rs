@@ -25,6 +25,22 @@ pub trait Clock: Send + Sync + 'static {
     fn sleep(&self, time: Duration) -> BoxFuture<'static, ()> {
         self.sleep_until(self.now().saturating_add(time))
     }
+
+    /// Completes at the next multiple of `period`, which is at most `period` from now.
+    ///
+    /// Waking an idle process costs more than most periodic work. Tasks that wait with this, for
+    /// periods that are multiples of each other, share one wake-up.
+    fn tick(&self, period: Duration) -> BoxFuture<'static, ()> {
+        self.sleep_until(self.next_tick(period))
+    }
+
+    /// Returns the time at which [`Clock::tick`] would complete.
+    fn next_tick(&self, period: Duration) -> Duration {
+        let now = self.now();
+        let passed = now.as_nanos().checked_rem(period.as_nanos()).unwrap_or(0);
+        let passed = Duration::from_nanos(u64::try_from(passed).unwrap_or(0));
+        (now - passed).saturating_add(period)
+    }
 }
 
 /// Runs `work` with a timeout. Returns `None` if it takes longer than `time`.

@@ -3,6 +3,7 @@
 //! This crate has the traits and their real implementations, which tests and simulations replace.
 //! It contains nothing specific to fanfare.
 
+mod cancelled;
 mod client_tasks;
 mod clock;
 mod count;
@@ -32,6 +33,7 @@ mod tasks;
 mod tls;
 mod volatile;
 
+pub use cancelled::Cancelled;
 pub use client_tasks::{ClientTasks, TaskOrigin};
 pub use clock::{Clock, RealClock, within};
 pub use count::{Counter, Gauge, Histogram, HistogramSnapshot};
