@@ -18,6 +18,11 @@ pub trait Clock: Send + Sync + 'static {
     /// simulation uses it, because work takes no time there otherwise.
     fn spend(&self, _cost: Duration) {}
 
+    /// Returns the CPU time that the process has used, if this clock can tell. It takes a system call.
+    fn cpu_time(&self) -> Option<Duration> {
+        None
+    }
+
     /// Completes once `now()` is at least `at`.
     fn sleep_until(&self, at: Duration) -> BoxFuture<'static, ()>;
 
@@ -93,6 +98,10 @@ impl Clock for RealClock {
     fn wall_ms(&self) -> u64 {
         let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
         since.map_or(0, |d| u64::try_from(d.as_millis()).unwrap_or(u64::MAX))
+    }
+
+    fn cpu_time(&self) -> Option<Duration> {
+        crate::system::process_cpu_time()
     }
 
     fn sleep_until(&self, at: Duration) -> BoxFuture<'static, ()> {

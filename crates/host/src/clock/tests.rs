@@ -19,3 +19,15 @@ async fn ticks_fall_on_multiples_of_their_period() {
     assert_eq!(clock.now(), 3 * period);
     assert_eq!(clock.next_tick(Duration::ZERO), clock.now());
 }
+
+#[cfg(unix)]
+#[test]
+fn the_cpu_time_includes_that_of_other_threads() {
+    use crate::system::thread_cpu_time;
+    let (clock, work) = (RealClock::new(), Duration::from_millis(5));
+    let before = clock.cpu_time().unwrap();
+    std::thread::scope(|scope| {
+        scope.spawn(|| while thread_cpu_time().unwrap() < work {});
+    });
+    assert!(clock.cpu_time().unwrap() >= before + work);
+}

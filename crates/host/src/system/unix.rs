@@ -155,6 +155,11 @@ pub fn thread_cpu_time() -> io::Result<Duration> {
     Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).map_err(io::Error::other)
 }
 
+/// Returns the CPU time of all threads of this process.
+pub(crate) fn process_cpu_time() -> Option<Duration> {
+    Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).ok()
+}
+
 /// Starts to listen for a request to exit other than Ctrl-C, and returns a future that waits for it.
 pub fn terminated() -> io::Result<impl Future<Output = ()>> {
     signal(SignalKind::terminate()).map(received)

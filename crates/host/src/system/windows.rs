@@ -168,6 +168,10 @@ pub fn thread_cpu_time() -> io::Result<Duration> {
     Err(io::Error::new(io::ErrorKind::Unsupported, why))
 }
 
+pub(crate) fn process_cpu_time() -> Option<Duration> {
+    None
+}
+
 /// After the console is closed, the process has about five seconds left.
 pub fn terminated() -> io::Result<impl Future<Output = ()>> {
     let (mut key, mut close, mut shutdown) = (ctrl_break()?, ctrl_close()?, ctrl_shutdown()?);
