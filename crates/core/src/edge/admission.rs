@@ -5,7 +5,7 @@
 //!
 //! - A [`Class`] is a kind of work, and a [`Flow`] is the client that the work is for.
 //! - A *turn* is one poll of a client's task, and a *pass* is one round through the runtime's run
-//!   queue. [`Turns`] chooses the tasks of each pass.
+//!   queue. [`Turns`] chooses the tasks of each pass, and [`Budget`] sizes it for the node's CPUs.
 //! - A *window* limits the work in flight at one [`Stage`], such as the publishes to one leader.
 //!   Work holds a [`Place`] there until its result arrives. [`Windows`] grants and refuses places.
 //! - A window's *limit* is a *weight*. A message or a read weighs 1, plus 1 for each 4 KiB.
@@ -36,6 +36,7 @@
 //! of 64 would meet the target, and the window goes halfway, to 96. If responses take 200 ms because the
 //! replicas are far apart, the leader reports no wait, and the limit doubles with each such report.
 
+mod budget;
 mod fair_queue;
 mod flow;
 mod read_sizes;
@@ -51,6 +52,7 @@ mod windows;
 
 use std::time::Duration;
 
+pub use budget::Budget;
 pub use fair_queue::Ticket;
 pub use flow::{Flow, TenantId};
 pub use read_sizes::ReadKind;

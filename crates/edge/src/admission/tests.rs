@@ -85,6 +85,25 @@ async fn the_delay_of_the_nodes_own_tasks_does_not_grow_with_the_clients() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_client_is_not_parked_on_a_node_that_has_time_to_spare() {
+    const REQUESTS: u32 = 20;
+    let node = Node::start();
+    let steps = node.steps.clone();
+    let mut client = node.queue.task(async move {
+        for _ in 0..REQUESTS {
+            steps.0.fetch_add(1, Relaxed);
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    });
+    let mut polls = 0;
+    let counted = std::future::poll_fn(move |cx| {
+        polls += 1;
+        client.poll_unpin(cx).map(|()| polls)
+    });
+    assert_eq!(node.tasks.spawn(counted).await.unwrap(), REQUESTS + 1);
+}
+
 #[tokio::test]
 async fn a_quiet_client_passes_a_flood() {
     let node = Node::start();

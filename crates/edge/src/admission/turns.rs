@@ -8,12 +8,12 @@ use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
-use fanfare_core::admission::{Class, Flow, Ticket};
+use fanfare_core::admission::{Budget, Class, Flow, Ticket};
 use fanfare_core::injected::bug;
 use fanfare_host::{ClientTasks, Clock, TaskOrigin};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
-use tokio::runtime::Handle;
+use tokio::runtime::{Handle, RuntimeMetrics};
 use tokio::sync::Notify;
 
 use super::AdmissionQueue;
@@ -23,14 +23,14 @@ type Turns = fanfare_core::admission::Turns<Waker>;
 
 /// A long loop ends its turn after this time. Waiting for the next one costs a few microseconds.
 const SLICE: Duration = Duration::from_millis(1);
-/// A thread's pass is cut short this far beyond its budget. Less may be due to the kernel's scheduler.
+/// A pass is cut short this far beyond each CPU's budget. Less may be due to the kernel's scheduler.
 const MAX_OVERDRAFT: Duration = Duration::from_millis(20);
 /// A TLS handshake and a request head need at most this many further turns, which go before newer
 /// connections.
 const HANDSHAKE_TURNS: u8 = 6;
 
 pub(super) struct Scheduler {
-    threads: u32,
+    runtime: Option<RuntimeMetrics>,
     /// The nanoseconds that are left of the budget of this pass.
     credit: AtomicI64,
     /// True if any task is parked, so that no other may pass it.
@@ -40,9 +40,9 @@ pub(super) struct Scheduler {
     pass_ended: Notify,
 }
 
-#[derive(Default)]
 struct State {
     parked: Turns,
+    budget: Budget,
     /// The tasks of the current pass that have been woken but not polled.
     woken: usize,
     /// True once there are no more passes. All tasks then run freely, so that they can end.
@@ -55,12 +55,18 @@ fn nanos(time: Duration) -> i64 {
 
 impl Scheduler {
     pub(super) fn new() -> Self {
-        let threads = Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers());
+        let runtime = Handle::try_current().ok().map(|runtime| runtime.metrics());
+        let threads = runtime.as_ref().map_or(1, RuntimeMetrics::num_workers);
         Self {
-            threads: u32::try_from(threads).unwrap_or(1),
+            runtime,
             credit: AtomicI64::new(nanos(SLICE)),
             has_parked: AtomicBool::new(false),
-            state: Mutex::default(),
+            state: Mutex::new(State {
+                parked: Turns::default(),
+                budget: Budget::new(u32::try_from(threads).unwrap_or(1)),
+                woken: 0,
+                is_stopped: false,
+            }),
             pass_ended: Notify::new(),
         }
     }
@@ -79,12 +85,16 @@ impl Scheduler {
             // Tokio runs other ready tasks and polls its sockets and timers before this returns.
             tokio::task::yield_now().await;
             let now = clock.now();
+            let mut state = self.state.lock();
+            state.budget.measure(now, || clock.cpu_time());
             let others = last.map_or(now.saturating_sub(ended), |(start, budget)| {
                 let used = nanos(budget).saturating_sub(self.credit.load(Relaxed));
-                let used = Duration::from_nanos(used.unsigned_abs()) / self.threads;
+                let used = Duration::from_nanos(used.unsigned_abs()) / state.budget.cpus();
                 now.saturating_sub(start + used)
             });
-            let budget = self.turns().budget(others) * self.threads;
+            let per_cpu = state.parked.budget(others);
+            let budget = state.budget.for_pass(per_cpu, self.idle_count());
+            drop(state);
             last = self.start_pass(now, budget).then_some((now, budget));
         }
     }
@@ -112,9 +122,29 @@ impl Scheduler {
         (self.credit.load(Relaxed) > 0 && !self.has_parked.load(Relaxed)) || bug("O1") || bug("O4")
     }
 
+    /// Returns how often the runtime's threads have run out of work.
+    fn idle_count(&self) -> u64 {
+        let Some(runtime) = &self.runtime else {
+            return 0;
+        };
+        let threads = 0..runtime.num_workers();
+        threads.map(|at| runtime.worker_park_count(at)).sum()
+    }
+
+    /// Renews the credit if nobody is parked and the node has time to spare. Returns whether there is any.
+    fn try_renew(&self, state: &mut State, clock: &dyn Clock) -> bool {
+        if !self.has_parked.load(Relaxed) {
+            state.budget.measure(clock.now(), || clock.cpu_time());
+            if let Some(budget) = state.budget.without_pass(self.idle_count()) {
+                self.credit.store(nanos(budget), Relaxed);
+            }
+        }
+        self.has_credit()
+    }
+
     /// Returns true if the tasks of this pass have taken far longer than expected.
-    fn is_overdrawn(&self) -> bool {
-        self.credit.load(Relaxed) < -nanos(MAX_OVERDRAFT * self.threads)
+    fn is_overdrawn(&self, state: &State) -> bool {
+        self.credit.load(Relaxed) < -nanos(MAX_OVERDRAFT * state.budget.cpus())
     }
 
     /// Records that a woken task has been polled or dropped.
@@ -205,7 +235,11 @@ impl<T> ClientTask<T> {
             scheduler.on_woken(&mut state);
         }
         let before = self.parked.take();
-        if state.is_stopped || (before.is_some() && !scheduler.is_overdrawn()) {
+        let may_run = match before {
+            Some(_) => !scheduler.is_overdrawn(&state),
+            None => scheduler.try_renew(&mut state, &*self.queue.0.clock),
+        };
+        if may_run || state.is_stopped {
             return Poll::Ready(before);
         }
         let now = self.queue.0.clock.now();

@@ -1,3 +1,4 @@
+mod budget;
 mod deadlines;
 mod fairness;
 mod saturation;

@@ -11,9 +11,10 @@ use super::fair_queue::{FairQueue, Ticket};
 use super::report::Tally;
 use super::{BOUNDED_CALLERS, Class, Flow};
 
-/// The least and the most time that a thread gives client tasks in a pass. Longer passes delay raft
+/// The least and the most time that a CPU gives client tasks in a pass. Longer passes delay raft
 /// commits, which take dozens of passes. Shorter passes collect fewer messages for each batch.
-const BUDGET: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(7));
+pub(super) const BUDGET: (Duration, Duration) =
+    (Duration::from_millis(1), Duration::from_millis(7));
 /// The assumed length of a turn before it has been measured.
 const TYPICAL_TURN: Duration = Duration::from_micros(50);
 /// A turn counts as at least this long, which limits the number of tasks in a pass.
@@ -106,7 +107,7 @@ impl<T> Default for Turns<T> {
 }
 
 impl<T> Turns<T> {
-    /// Returns the time that a thread gives client tasks in a pass. `others` is the time that the
+    /// Returns the time that a CPU gives client tasks in a pass. `others` is the time that the
     /// node's own tasks took in the previous pass.
     pub fn budget(&self, others: Duration) -> Duration {
         let equal = others.clamp(BUDGET.0, BUDGET.1);
