@@ -45,6 +45,20 @@ impl Cancelled {
         }
     }
 
+    /// Returns true if this future would complete now.
+    pub fn has_happened(&mut self) -> bool {
+        let is_due = &self.signal.is_due;
+        if !(is_due.load(Ordering::Acquire) && is_due.swap(false, Ordering::AcqRel)) {
+            return false;
+        }
+        let waker = Waker::from(Arc::clone(&self.signal));
+        let polled = self.token.as_mut().poll(&mut Context::from_waker(&waker));
+        if polled.is_ready() {
+            is_due.store(true, Ordering::Release);
+        }
+        polled.is_ready()
+    }
+
     /// Runs `work` until it completes. Returns `None` if the token is cancelled first.
     pub fn interrupt<F: Future + Unpin>(
         mut self,
@@ -63,15 +77,10 @@ impl Future for Cancelled {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         // The waker is registered first, so that a cancellation after the check is not missed.
         self.signal.task.register(cx.waker());
-        if !self.signal.is_due.swap(false, Ordering::AcqRel) {
-            return Poll::Pending;
+        match self.has_happened() {
+            true => Poll::Ready(()),
+            false => Poll::Pending,
         }
-        let waker = Waker::from(Arc::clone(&self.signal));
-        let polled = self.token.as_mut().poll(&mut Context::from_waker(&waker));
-        if polled.is_ready() {
-            self.signal.is_due.store(true, Ordering::Release);
-        }
-        polled
     }
 }
 

@@ -26,8 +26,10 @@ fn it_stays_complete_and_starts_no_work() {
     let run = |cancelled: Cancelled| cancelled.interrupt(ready(7)).now_or_never();
     assert_eq!(run(Cancelled::new(&token)), Some(Some(7)));
 
-    token.cancel();
     let mut cancelled = Cancelled::new(&token);
+    assert!(!cancelled.has_happened());
+    token.cancel();
+    assert!(cancelled.has_happened());
     assert_eq!((&mut cancelled).now_or_never(), Some(()));
     assert_eq!(run(cancelled), Some(None));
 }
