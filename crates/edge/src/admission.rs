@@ -16,7 +16,7 @@ pub use fanfare_core::admission::Class;
 use fanfare_core::admission::{Flow, Report, TenantId, Windows};
 use fanfare_core::fair::Tenants;
 use fanfare_core::grant::{Grants, Rights};
-use fanfare_host::{Clock, Rng};
+use fanfare_host::{Cancelled, Clock, Rng};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
@@ -81,7 +81,7 @@ impl AdmissionQueue {
     async fn run(self) {
         tokio::select! {
             biased;
-            () = self.0.stop.cancelled() => {}
+            () = Cancelled::new(&self.0.stop) => {}
             () = self.0.scheduler.run_passes(&*self.0.clock) => {}
             () = self.run_ticks() => {}
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fanfare_host::{Counter, Listener, LogThrottle, Stream, TaskOrigin};
+use fanfare_host::{Cancelled, Counter, Listener, LogThrottle, Stream, TaskOrigin};
 use futures_util::future::{BoxFuture, FutureExt as _, OptionFuture, lazy};
 use tokio::sync::Semaphore;
 use tracing::{debug, info, warn};
@@ -54,9 +54,10 @@ pub async fn accept<S: HttpService, P: PollShortcut>(
         header_timeouts: LogThrottle::every(LOG_INTERVAL),
         timed_out: Counter::new(),
     });
+    let mut stopped = Cancelled::new(&context.stop);
     loop {
         let accepted = tokio::select! { biased;
-            () = context.stop.cancelled() => break,
+            () = &mut stopped => break,
             accepted = listener.accept() => accepted,
         };
         let (stream, from) = match accepted {
@@ -89,7 +90,7 @@ pub async fn accept<S: HttpService, P: PollShortcut>(
         let whole = lazy(move |_| start()).flatten().then(OptionFuture::from);
         let origin = TaskOrigin::Connection(from.ip());
         let whole = context.clients.wrap(origin, whole.map(drop).boxed());
-        let whole = context.abort.clone().run_until_cancelled_owned(whole);
+        let whole = Cancelled::new(&context.abort).interrupt(whole);
         context.tracker.spawn(whole.map(move |_| drop(permit)));
     }
     drop(listener);

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use fanfare_host::Cancelled;
+
 use crate::context::{ListenerContext, millis};
 use crate::drain::BodyDrain;
 
@@ -80,7 +82,7 @@ impl Connection {
         let is_idle =
             || self.http2.load(Ordering::Relaxed) && self.streams.load(Ordering::Relaxed) == 0;
         tokio::select! { biased;
-            () = self.context.stop.cancelled() => {}
+            () = Cancelled::new(&self.context.stop) => {}
             () = self.idle_for(idle, is_idle) => {}
         }
     }

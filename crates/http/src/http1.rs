@@ -7,7 +7,6 @@
 mod cached_poll;
 mod next_poll;
 mod repeated_polls;
-mod repeated_posts;
 mod request;
 mod response;
 
@@ -20,19 +19,17 @@ use std::time::Duration;
 
 use axum::extract::ConnectInfo;
 use bytes::Bytes;
-use fanfare_host::{Socket, Stream};
+use fanfare_host::{Cancelled, Socket, Stream};
 use futures_util::future::BoxFuture;
 use http::Method;
-use hyper::body::Body as _;
 use tokio::io::AsyncWriteExt as _;
 use tower::ServiceExt as _;
 
 use crate::connection::Connection;
 use crate::service::HttpService;
-use crate::shortcut::{PollShortcut, PostReply};
+use crate::shortcut::PollShortcut;
 use crate::takeover::{Handover, SocketTakeover};
 use repeated_polls::RepeatedPolls;
-use repeated_posts::RepeatedPosts;
 
 /// Maximum size of a request on the fast path, including its body.
 const MAX_REQUEST_BYTES: usize = 4 << 10;
@@ -60,12 +57,11 @@ pub(crate) async fn serve<S: HttpService, P: PollShortcut>(
 ) -> Outcome {
     let socket = Arc::clone(stream.socket());
     let context = &*connection.context;
-    let mut stopped = pin!(context.stop.cancelled());
+    let mut stopped = Cancelled::new(&context.stop);
     let mut idle = pin!(connection.idle_for(idle_timeout, || true));
     // Bytes that arrived while the previous request was being served.
     let mut early = Vec::new();
     let mut polls = RepeatedPolls::<P>::default();
-    let mut posts: Option<Box<RepeatedPosts>> = None;
     loop {
         let input = if early.is_empty() {
             tokio::select! { biased;
@@ -81,9 +77,8 @@ pub(crate) async fn serve<S: HttpService, P: PollShortcut>(
             std::mem::take(&mut early).into()
         };
         // The service decides how to respond during a shutdown.
-        if context.stop.is_cancelled() {
+        if stopped.has_happened() {
             polls.clear();
-            posts = None;
         }
         if let Some(cached) = polls.replay(&input, context.clock.wall_ms()).await {
             if stream.write_all(cached).await.is_err() {
@@ -92,30 +87,9 @@ pub(crate) async fn serve<S: HttpService, P: PollShortcut>(
             connection.on_fast_path_response();
             continue;
         }
-        let followed_up = if let Some(posts) = &posts
-            && let Some(reply) = posts.post(&input)
-        {
-            match wait_for(reply, true, &*socket, &mut early).await {
-                None => return Outcome::Disconnected,
-                Some(PostReply::Other(response)) => Some(response),
-                Some(PostReply::Similar { request_id, body }) => {
-                    let (now_ms, is_last) = (context.clock.wall_ms(), context.stop.is_cancelled());
-                    let response = posts.encode(&request_id, &body, now_ms, is_last);
-                    if stream.write_all(&response).await.is_err() {
-                        return Outcome::Disconnected;
-                    }
-                    if is_last {
-                        return after_last_response(&early);
-                    }
-                    connection.on_fast_path_response();
-                    continue;
-                }
-            }
-        } else {
-            tokio::select! { biased;
-                response = polls.follow_up(&input) => response,
-                () = disconnected(&*socket, &mut early) => return Outcome::Disconnected,
-            }
+        let followed_up = tokio::select! { biased;
+            response = polls.follow_up(&input) => response,
+            () = disconnected(&*socket, &mut early) => return Outcome::Disconnected,
         };
         let mut response = match followed_up {
             Some(response) => response,
@@ -126,8 +100,6 @@ pub(crate) async fn serve<S: HttpService, P: PollShortcut>(
                 };
                 connection.on_request();
                 let is_post = request.method() == Method::POST;
-                // The body is complete, so its size is exact.
-                let head_len = input.len() - request.body().size_hint().lower() as usize;
                 let extensions = request.extensions_mut();
                 extensions.insert(ConnectInfo(connection.from));
                 if let Some(certificate) = socket.peer_certificate() {
@@ -136,8 +108,7 @@ pub(crate) async fn serve<S: HttpService, P: PollShortcut>(
                 let takeover = SocketTakeover::new(stream.clone());
                 extensions.insert(takeover.clone());
                 let responding = pin!((&mut *service).oneshot(request));
-                let Some(Ok(mut response)) =
-                    wait_for(responding, is_post, &*socket, &mut early).await
+                let Some(Ok(response)) = wait_for(responding, is_post, &*socket, &mut early).await
                 else {
                     return Outcome::Disconnected;
                 };
@@ -145,13 +116,11 @@ pub(crate) async fn serve<S: HttpService, P: PollShortcut>(
                     let head = response::takeover_head(&response, context.clock.wall_ms());
                     return Outcome::TakenOver(handler(Handover { head, early }));
                 }
-                let head = &input[..head_len];
-                posts = RepeatedPosts::take_shortcut(head, &mut response, P::REQUEST_ID_HEADER);
                 response
             }
         };
         polls.take_shortcut(&input, &mut response);
-        let is_last = context.stop.is_cancelled() || response::closes_connection(&response);
+        let is_last = stopped.has_happened() || response::closes_connection(&response);
         let writing = response::write(&mut stream, response, context.clock.wall_ms(), is_last);
         let written = tokio::select! { biased;
             written = writing => written,
@@ -161,7 +130,11 @@ pub(crate) async fn serve<S: HttpService, P: PollShortcut>(
             return Outcome::Disconnected;
         };
         if is_last {
-            return after_last_response(&early);
+            // Closing with unread input would reset the connection and could lose the last response.
+            return match early.is_empty() {
+                true => Outcome::Close,
+                false => Outcome::Linger,
+            };
         }
         polls.cache(input, written);
         connection.on_fast_path_response();
@@ -189,14 +162,6 @@ async fn wait_for<T>(
         tokio::task::yield_now().await;
     }
     Some(response)
-}
-
-/// Closing with unread input would reset the connection and could lose the last response.
-fn after_last_response(early: &[u8]) -> Outcome {
-    match early.is_empty() {
-        true => Outcome::Close,
-        false => Outcome::Linger,
-    }
 }
 
 /// Reads once. The result is empty if the client has closed its side.

@@ -3,8 +3,8 @@
 //!
 //! [`accept()`] is the entry point. A client connection starts on the HTTP/1.1 fast path (`http1`)
 //! and moves to hyper (`hyper_server`) at the first request that the fast path declines. On the
-//! fast path, a service can take over the socket ([`SocketTakeover`]) or handle a repeated request
-//! without routing it again ([`PollShortcut`], [`PostShortcut`]).
+//! fast path, a service can take over the socket ([`SocketTakeover`]) or handle a repeated poll
+//! without routing it again ([`PollShortcut`]).
 
 mod accept;
 mod close;
@@ -37,6 +37,6 @@ pub use context::ListenerContext;
 pub use differential::compare_with_hyper;
 pub use limits::{ClientLimits, Limits};
 pub use service::HttpService;
-pub use shortcut::{NextPoll, PollShortcut, PostHandler, PostReply, PostShortcut};
+pub use shortcut::{NextPoll, PollShortcut};
 pub use stream_reset::StreamReset;
 pub use takeover::{Handover, SocketTakeover, TakeoverHandler};

@@ -1,11 +1,6 @@
-//! The hooks through which a service handles a repeated request without parsing and routing it
-//! again.
-
-use std::sync::Arc;
+//! The hook through which a service handles a repeated poll without parsing and routing it again.
 
 use axum::body::Body;
-use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use http::Response;
 
 /// A shortcut for the next request on a connection, which a service puts into the extensions of a
@@ -48,40 +43,4 @@ pub enum NextPoll<'a> {
         /// The `ETag` of the last response.
         etag: &'a str,
     },
-}
-
-/// A shortcut for the following POST requests on a connection, which a service puts into the
-/// extensions of a response.
-///
-/// The HTTP/1.1 fast path uses it for requests that equal this one, byte for byte, except for their
-/// query, their body and its length. They bypass the service and its middleware, so the handler must
-/// apply the same guards.
-#[derive(Clone)]
-pub struct PostShortcut(Arc<dyn PostHandler>);
-
-impl PostShortcut {
-    pub fn new(handler: impl PostHandler) -> Self {
-        Self(Arc::new(handler))
-    }
-
-    pub(crate) fn post(&self, query: &str, body: Bytes) -> Option<BoxFuture<'static, PostReply>> {
-        Arc::clone(&self.0).post(query, body)
-    }
-}
-
-/// Serves the requests of a [`PostShortcut`].
-pub trait PostHandler: Send + Sync + 'static {
-    /// Admits a request and starts to serve it. On `None`, it goes to the service as usual.
-    fn post(self: Arc<Self>, query: &str, body: Bytes) -> Option<BoxFuture<'static, PostReply>>;
-}
-
-/// The response of a [`PostHandler`].
-pub enum PostReply {
-    /// The response that carried the shortcut, with another body, and with another value of
-    /// [`PollShortcut::REQUEST_ID_HEADER`].
-    Similar {
-        request_id: String,
-        body: Vec<u8>,
-    },
-    Other(Response<Body>),
 }

@@ -20,6 +20,7 @@ use fanfare_edge::session::{
     Wire,
 };
 use fanfare_edge::{Edge, EdgeRun, Encoder};
+use fanfare_host::Cancelled;
 use fanfare_protocol::presence::member_data;
 use fanfare_rpc::items;
 use fanfare_rpc::public::{self, Caller, Disconnect, Items, Reply, Start, Subscribed, Subscriber};
@@ -118,7 +119,7 @@ async fn serve(edge: Edge, mut session: Session<GrpcWire>, events: mpsc::Sender<
     };
     tokio::select! {
         biased;
-        () = deps.stop.cancelled() => {}
+        () = Cancelled::new(&deps.stop) => {}
         () = events.closed() => {}
         () = forwarded => {}
         () = timed_out => {}

@@ -1,7 +1,7 @@
 //! Decides whether a request may reach its handler.
 //!
 //! A check that depends only on the bytes of the request belongs in [`run`]. A check whose result
-//! can change between two identical requests belongs in [`admit`], which the shortcuts and
+//! can change between two identical requests belongs in [`admit`], which the shortcut of polls and
 //! the gRPC services call too.
 
 use std::net::SocketAddr;

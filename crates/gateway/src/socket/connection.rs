@@ -4,14 +4,13 @@
 //! tungstenite only parses frames. Its own responses (Pong and Close) go through the session's wire.
 
 use std::future::poll_fn;
-use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use fanfare_edge::admission::checkpoint;
 use fanfare_edge::session::{Pumped, Session, Wire as _};
-use fanfare_host::{Stream, within};
+use fanfare_host::{Cancelled, Stream, within};
 use futures_util::future::{BoxFuture, OptionFuture};
 use tokio::sync::Semaphore;
 use tokio::task::coop::consume_budget;
@@ -85,12 +84,11 @@ impl<P: Protocol> Connection<P> {
     /// Serves the connection until it ends.
     async fn serve(mut self: Box<Self>) {
         let clock = self.link.gateway.edge().deps().clock.clone();
-        let stop = self.link.gateway.edge().deps().stop.clone();
         let handle = self.link.session.handle().clone();
         // Set once `disconnect` has been queued, to limit how long the client has to read it.
         let mut closing: Option<BoxFuture<'static, ()>> = None;
         // All connections wait in one list for the node to stop, so each enters that list only once.
-        let mut node_stops = pin!(stop.cancelled());
+        let mut node_stops = Cancelled::new(&self.link.gateway.edge().deps().stop);
         loop {
             checkpoint().await;
             let (congested, has_sent_close) = handle.with_wire(|wire| {

@@ -1,10 +1,5 @@
-//! Publishes that follow each other on one connection bypass the router. They must get the same
-//! responses, and pass the same checks.
+//! Publishes that follow each other on one connection of the real HTTP server.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-
-use axum::body::Body;
 use fanfare_core::grant::Grants;
 use fanfare_edge::limits::Rate;
 use fanfare_host::simulated::{Machine, Network};
@@ -12,7 +7,6 @@ use fanfare_host::{Connector as _, Stream};
 use fanfare_http::{ClientLimits, Limits, ListenerContext};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_util::sync::CancellationToken;
-use tower::ServiceExt as _;
 
 use super::signed_in::{LIFETIME, SignedIn, token};
 use super::*;
@@ -28,8 +22,6 @@ struct Publisher {
     machine: Machine,
     connection: Option<Stream>,
     headers: String,
-    /// The number of requests that have reached the router.
-    routed: Arc<AtomicUsize>,
     stop: CancellationToken,
 }
 
@@ -37,15 +29,7 @@ impl Publisher {
     fn new(fixture: &Fixture, headers: &str) -> Self {
         let network = Network::new(Duration::ZERO);
         let listener = network.machine().listen(SERVER.parse().unwrap()).unwrap();
-        let routed = Arc::new(AtomicUsize::new(0));
-        let count = Arc::clone(&routed);
-        let service = fixture
-            .router
-            .clone()
-            .map_request(move |request: Request<Body>| {
-                count.fetch_add(1, Ordering::Relaxed);
-                request
-            });
+        let service = fixture.router.clone();
         let client = ClientLimits {
             header_timeout: LIFETIME * 100,
             idle_timeout: LIFETIME * 100,
@@ -68,7 +52,6 @@ impl Publisher {
             machine: network.machine_at(CLIENT.into()),
             connection: None,
             headers: headers.to_owned(),
-            routed,
             stop,
         }
     }
@@ -94,63 +77,9 @@ impl Publisher {
         let response = self.publish(&format!("topic={topic}"), "1").await;
         response.split(' ').nth(1).unwrap().parse().unwrap()
     }
-
-    fn routed(&self) -> usize {
-        self.routed.load(Ordering::Relaxed)
-    }
 }
 
-#[tokio::test(start_paused = true)]
-async fn the_responses_are_the_same_as_on_new_connections() {
-    let requests = [
-        ("topic=news", "1"),
-        ("topic=news", r#"{"a longer":"body"}"#),
-        ("topic=live.a&event=goal", "2"),
-        ("topic=live.a&ack=none", "3"),
-        ("topic=news&expect=1-99", "4"),
-        ("topic=live.a", "5"),
-        ("topic=news", "not JSON"),
-        ("topic=news", "6"),
-        ("topic=a..b", "7"),
-        ("topic=news", "8"),
-        ("topic=$members.news", "9"),
-    ];
-    let run = async |keeps_connection: bool| {
-        let fixture = Fixture::start().await;
-        let headers = "Content-Type: application/json\r\nOrigin: http://edge.example\r\n";
-        let mut publisher = Publisher::new(&fixture, headers);
-        let mut responses = Vec::new();
-        for (query, body) in requests {
-            let response = publisher.publish(query, body).await;
-            // The request IDs are equal too, because both gateways have the same seed.
-            let (before, date) = response.split_once("\r\ndate: ").unwrap();
-            responses.push(format!("{before}{}", date.split_once(" GMT").unwrap().1));
-            publisher.connection.take_if(|_| !keeps_connection);
-        }
-        let placed = ["news", "live.a"].map(|topic| fixture.cluster.placed(topic));
-        let counted = fixture.deps.metrics.requests.get();
-        (publisher.routed(), (responses, placed, counted))
-    };
-    let ((all, expected), (some, actual)) = (run(false).await, run(true).await);
-    assert_eq!(actual, expected);
-    // The router gets the first request, those that are invalid, and the next one after each.
-    assert_eq!((all, some), (requests.len(), 6));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_publish_with_an_idempotency_key_is_always_routed() {
-    let fixture = Fixture::start().await;
-    let mut publisher = Publisher::new(&fixture, "Idempotency-Key: k\r\n");
-    for _ in 0..2 {
-        assert_eq!(publisher.status("news").await, 200);
-    }
-    assert_eq!(
-        (publisher.routed(), fixture.cluster.placed("news").len()),
-        (2, 1)
-    );
-}
-
-/// Returns a publisher that may publish to `news`, and has done so without the router.
+/// Returns a publisher that may publish to `news`, and has done so twice.
 async fn signed_in(user: &SignedIn) -> Publisher {
     let grants = Grants {
         publish: vec!["news".parse().unwrap()],
@@ -161,7 +90,6 @@ async fn signed_in(user: &SignedIn) -> Publisher {
     for _ in 0..2 {
         assert_eq!(publisher.status("news").await, 200);
     }
-    assert_eq!(publisher.routed(), 1);
     publisher
 }
 
@@ -207,7 +135,6 @@ async fn a_publish_in_progress_at_a_stop_gets_the_last_response() {
     let (response, ()) = tokio::join!(publisher.publish("topic=news", "1"), stopping);
     assert_contains(&response, "HTTP/1.1 200 OK\r\n");
     assert_contains(&response, "\r\nconnection: close\r\n");
-    assert_eq!(publisher.routed(), 1);
     let mut connection = publisher.connection.unwrap();
     assert_eq!(connection.read(&mut [0]).await.unwrap(), 0);
 }

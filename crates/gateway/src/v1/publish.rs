@@ -1,7 +1,5 @@
 //! `POST /v1/publish`: publishes the request body as one message.
 
-mod shortcut;
-
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use bytes::{Bytes, BytesMut};
@@ -9,7 +7,6 @@ use fanfare_core::code::{Code, Outcome};
 use fanfare_core::grant::Act;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_edge::publish::{Begun, SMALL_BODY, Upload};
-use fanfare_http::PostShortcut;
 use fanfare_protocol::header::{KEY, KEY_AGE};
 use fanfare_protocol::json::ack::FullAck;
 use fanfare_protocol::json::draft::{self, DraftHeaders};
@@ -19,10 +16,9 @@ use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 
 use crate::body::check_encoding;
 use crate::call::Call;
-use crate::problem::{RequestId, problem, response, with_status};
+use crate::problem::{problem, response, with_status};
 use crate::route::{Rejection, Route};
 use crate::router::Routes;
-use shortcut::NextPublish;
 
 pub(super) fn add_routes(routes: &mut Routes) {
     let route = Route {
@@ -35,13 +31,9 @@ pub(super) fn add_routes(routes: &mut Routes) {
 /// Returns the policy of the routes that publish. Their errors always state an outcome.
 pub(super) fn route() -> Route {
     Route {
-        render_error: |request, refusal| publish_problem(refusal, request.id),
+        render_error: |request, refusal| problem(&with_outcome(refusal.clone()), request.id),
         ..Route::post()
     }
-}
-
-fn publish_problem(refusal: &Refusal, id: &RequestId) -> Response {
-    problem(&with_outcome(refusal.clone()), id)
 }
 
 async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
@@ -90,19 +82,7 @@ async fn publish(call: Call, body: Body) -> Result<Response, Rejection> {
         .submit_only(&principal.rights, draft, timeout)
         .await?;
     drop((begun, upload));
-    let mut response = acked(published.await?);
-    // Each idempotency key is new, so the headers of such a request are not repeated.
-    if headers.key.is_none() {
-        let next = NextPublish {
-            gateway: call.gateway().clone(),
-            origin: call.context.origin.clone(),
-            principal,
-            content_type: headers.content_type.map(Box::from),
-            status: response.status(),
-        };
-        response.extensions_mut().insert(PostShortcut::new(next));
-    }
-    Ok(response)
+    Ok(acked(published.await?))
 }
 
 /// Reads the whole body, or returns `None` if it was cut off.
@@ -148,22 +128,15 @@ fn too_large(limit: usize) -> Refusal {
 }
 
 /// Returns 200 with the position, or 202 for ack `none`.
-fn ack_status(receipt: &Receipt) -> StatusCode {
-    match receipt.position {
+fn acked(receipt: Receipt) -> Response {
+    let status = match receipt.position {
         Some(_) => StatusCode::OK,
         None => StatusCode::ACCEPTED,
-    }
-}
-
-fn ack_body(receipt: Receipt) -> Vec<u8> {
+    };
     let mut body = Vec::with_capacity(160);
     FullAck::from(receipt).put(&mut body);
     body.push(b'\n');
-    body
-}
-
-fn acked(receipt: Receipt) -> Response {
-    let mut response = response(ack_status(&receipt), ack_body(receipt).into());
+    let mut response = response(status, body.into());
     let headers = response.headers_mut();
     headers.insert(
         header::CONTENT_TYPE,

@@ -12,7 +12,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 
 use super::*;
 use crate::fake_service::test_limits;
-use crate::shortcut::{NextPoll, PostHandler, PostReply, PostShortcut};
+use crate::shortcut::NextPoll;
 use crate::testing::Endpoint;
 
 thread_local! {
@@ -51,21 +51,12 @@ impl PollShortcut for Shortcut {
     }
 }
 
-impl PostHandler for Shortcut {
-    fn post(self: Arc<Self>, _: &str, _: Bytes) -> Option<BoxFuture<'static, PostReply>> {
-        record("shortcut");
-        let (request_id, body) = (ID.to_owned(), b"done".to_vec());
-        Some(std::future::ready(PostReply::Similar { request_id, body }).boxed())
-    }
-}
-
 async fn endpoint() -> Endpoint {
     let service = tower::service_fn(async |request: Request<Body>| {
         record("service");
         let (response, done) = (Response::builder().header("id", ID), Body::from("done"));
         let response = match request.uri().path() {
             "/poll" => response.extension(Shortcut).body(done),
-            "/post" => response.extension(PostShortcut::new(Shortcut)).body(done),
             "/stream" => response.body(Body::from_stream(futures_util::stream::once(async {
                 tokio::task::yield_now().await;
                 record("body");
@@ -90,10 +81,6 @@ async fn each_http1_request_ends_before_the_next_one_begins() {
     for (request, second) in [
         ("GET / HTTP/1.1\r\n\r\n", "service"),
         ("GET /poll HTTP/1.1\r\n\r\n", "shortcut"),
-        (
-            "POST /post?a HTTP/1.1\r\nContent-Length: 1\r\n\r\nb",
-            "shortcut",
-        ),
         // The fast path leaves this request to hyper.
         ("DELETE / HTTP/1.1\r\n\r\n", "service"),
     ] {

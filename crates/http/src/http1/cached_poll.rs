@@ -56,7 +56,7 @@ impl CachedPollResponse {
 }
 
 /// Returns the offset of a header's value in a serialized response.
-pub(super) fn header_value_offset(response: &[u8], name: &str) -> Option<usize> {
+fn header_value_offset(response: &[u8], name: &str) -> Option<usize> {
     let length = "\r\n".len() + name.len() + ": ".len();
     let at = response.windows(length).position(|window| {
         window.starts_with(b"\r\n")

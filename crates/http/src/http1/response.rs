@@ -17,10 +17,10 @@ use tokio::io::AsyncWriteExt as _;
 /// A response up to this size is copied into one buffer, so that it takes a single write.
 const MAX_COPIED_BYTES: usize = 16 << 10;
 /// Enough for a head and a short body, or for a handshake and a session's first frames.
-pub(super) const HEAD_CAPACITY: usize = 1 << 10;
+const HEAD_CAPACITY: usize = 1 << 10;
 
 /// How the client finds the end of a response body.
-pub(super) enum Framing {
+enum Framing {
     /// The status code implies that there is no body.
     NoBody,
     Length(u64),
@@ -99,13 +99,6 @@ fn head(
     now_ms: u64,
     is_last: bool,
 ) -> Vec<u8> {
-    let mut out = start_of_head(status, headers, matches!(framing, Framing::Length(_)));
-    end_head(&mut out, headers, framing, now_ms, is_last);
-    out
-}
-
-/// Returns the status line and the service's headers.
-pub(super) fn start_of_head(status: StatusCode, headers: &HeaderMap, has_length: bool) -> Vec<u8> {
     let mut out = Vec::with_capacity(HEAD_CAPACITY);
     let mut put = |parts: &[&[u8]]| parts.iter().for_each(|part| out.extend_from_slice(part));
     let reason = status.canonical_reason().unwrap_or("");
@@ -116,6 +109,7 @@ pub(super) fn start_of_head(status: StatusCode, headers: &HeaderMap, has_length:
         reason.as_bytes(),
         b"\r\n",
     ]);
+    let has_length = matches!(framing, Framing::Length(_));
     // `Content-Length` must not be sent with a chunked body, or without a body.
     for (name, value) in headers
         .iter()
@@ -123,18 +117,6 @@ pub(super) fn start_of_head(status: StatusCode, headers: &HeaderMap, has_length:
     {
         put(&[name.as_str().as_bytes(), b": ", value.as_bytes(), b"\r\n"]);
     }
-    out
-}
-
-/// Appends the server's own headers, unless they are among `headers`, and the empty line.
-pub(super) fn end_head(
-    out: &mut Vec<u8>,
-    headers: &HeaderMap,
-    framing: &Framing,
-    now_ms: u64,
-    is_last: bool,
-) {
-    let mut put = |parts: &[&[u8]]| parts.iter().for_each(|part| out.extend_from_slice(part));
     match framing {
         Framing::Length(bytes) if !headers.contains_key(CONTENT_LENGTH) => {
             put(&[b"content-length: ", bytes.to_string().as_bytes(), b"\r\n"]);
@@ -149,6 +131,7 @@ pub(super) fn end_head(
         with_date(now_ms, |date| put(&[b"date: ", date.as_bytes(), b"\r\n"]));
     }
     put(&[b"\r\n"]);
+    out
 }
 
 /// Calls `put` with the `Date` header for a time, which each thread formats once a second.

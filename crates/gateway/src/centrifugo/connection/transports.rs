@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use fanfare_core::receipt::Refusal;
 use fanfare_edge::session::{Command, Control, SessionHandle};
+use fanfare_host::Cancelled;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::Notify;
 
@@ -107,10 +108,11 @@ impl Connection {
             return link.control.disconnect(why);
         }
         let mut disconnected = pin!(handle.disconnected());
+        let mut node_stops = Cancelled::new(&edge.deps().stop);
         loop {
             tokio::select! {
                 biased;
-                () = edge.deps().stop.cancelled() => return,
+                () = &mut node_stops => return,
                 () = &mut disconnected => return,
                 () = wake.notified(), if self.phase == Phase::Connected => {
                     // The client cannot respond to a ping. A write that fails or stalls ends it.
