@@ -75,7 +75,10 @@ pub(crate) async fn maintain(shared: Arc<Shared>) {
             }
         }
         if !is_busy {
-            within(&*storage.clock, IDLE_INTERVAL, storage.work.notified()).await;
+            tokio::select! { biased;
+                () = storage.work.notified() => {}
+                () = storage.clock.tick(IDLE_INTERVAL) => {}
+            }
         }
     }
 }

@@ -57,11 +57,11 @@ impl PatternLink {
     ) -> Option<()> {
         let clock = Arc::clone(&self.shared.deps.groups.clock);
         let mut leaders = self.shared.directory.leaders_changed();
-        let mut tick = clock.sleep(PROGRESS_INTERVAL);
+        let mut tick = clock.tick(PROGRESS_INTERVAL);
         loop {
             let events = tokio::select! { biased;
                 () = &mut tick => {
-                    tick = clock.sleep(PROGRESS_INTERVAL);
+                    tick = clock.tick(PROGRESS_INTERVAL);
                     self.report();
                     self.end_deposed()
                 }

@@ -79,7 +79,7 @@ impl PresenceLink {
                 () = closed.cancelled() => false,
                 Ok(()) = leaders.changed() => self.update_claim_requests(),
                 () = clock.sleep_until(next_heartbeat) => {
-                    next_heartbeat = clock.now() + HEARTBEAT;
+                    next_heartbeat = clock.next_tick(HEARTBEAT);
                     self.update_claim_requests() && self.send(ClaimRequest::Heartbeat)
                 }
                 report = reports.recv() => {

@@ -135,7 +135,7 @@ impl Quotas {
             };
             let wake_at = match next {
                 Next::Measure(order) => return order,
-                Next::WaitUntil(at) => at.min(now + GAUGE_INTERVAL),
+                Next::WaitUntil(at) => at.min(clock.next_tick(GAUGE_INTERVAL)),
             };
             tokio::select! { biased;
                 () = self.news.notified() => {}

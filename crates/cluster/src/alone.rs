@@ -79,7 +79,7 @@ pub(crate) async fn log_unreachable(shared: Arc<Shared>) {
     let mut since: Option<Duration> = None;
     let mut logged: Option<(BTreeSet<String>, Duration)> = None;
     loop {
-        clock.sleep(shared.config.times.round).await;
+        clock.tick(shared.config.times.round).await;
         let now = clock.now();
         let (missed, others) = shared.unreached();
         let waits = *shared.registration.borrow() == Registration::Pending;

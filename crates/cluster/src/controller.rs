@@ -46,7 +46,7 @@ pub(crate) async fn control(shared: Arc<Shared>) {
     let mut balance = Balance::new(shared.config.times.stable_period);
     let mut clocks = BTreeSet::new();
     loop {
-        shared.deps.clock().sleep(shared.config.times.round).await;
+        shared.deps.clock().tick(shared.config.times.round).await;
         shared.check_clocks(&mut clocks);
         // There is no group during a repair. This loop ends by cancellation when the node stops.
         let Some(group) = shared.group() else {

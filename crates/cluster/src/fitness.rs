@@ -9,12 +9,12 @@ use fanfare_core::fitness::{
     self, Condition, Fault, Fitness, Link, NodeReport, Reports, RoundTrips, Unfit, Verdict,
 };
 use fanfare_core::id::{NodeId, ReplicaId};
-use fanfare_core::readiness::Store;
 use fanfare_core::view::NodeState;
 use fanfare_host::within;
 use tokio::sync::watch;
 
 use crate::ClusterHandle;
+use crate::heartbeats::is_full;
 use crate::shared::{Shared, publish_if_changed};
 
 /// A voter must be fewer than this many entries behind to take over the metadata group.
@@ -27,7 +27,7 @@ pub(crate) async fn compare_nodes(shared: Arc<Shared>, me: NodeId) {
     let times = shared.config.times;
     let mut fitness = Fitness::new(me, times.stable_period);
     loop {
-        shared.deps.clock().sleep(times.heartbeat / 2).await;
+        shared.deps.clock().tick(times.heartbeat / 2).await;
         let verdict = fitness.round(shared.deps.clock().now(), &shared.conditions());
         let (verdict, before) = (Arc::new(verdict), Arc::clone(&shared.verdict.borrow()));
         shared.log_changes(&before, &verdict);
@@ -96,7 +96,7 @@ impl Shared {
         let store = self.deps.groups.store.log().store();
         let own = NodeReport {
             age: Duration::ZERO,
-            is_full: matches!(store, Store::Full | Store::Gone),
+            is_full: is_full(store),
             sync: self.sync(),
             condition: Some(own),
         };
@@ -106,6 +106,9 @@ impl Shared {
     }
 
     fn log_changes(&self, before: &Verdict, now: &Verdict) {
+        if before.unfit == now.unfit {
+            return;
+        }
         let view = self.newest_view();
         let name = |node| view.nodes.get(node).map(|row| row.name.as_str());
         for (node, why) in &now.unfit {

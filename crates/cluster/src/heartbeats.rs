@@ -20,7 +20,7 @@ use crate::shared::{Shared, publish_if_changed};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerState {
     /// Its latest heartbeat, which is empty if there has been none.
-    pub heartbeat: Heartbeat,
+    pub heartbeat: Arc<Heartbeat>,
     /// The time since its last response, or since this node started to monitor it.
     pub silence: Duration,
     /// False once this node's own calls have got no response for a while.
@@ -50,7 +50,7 @@ pub(crate) async fn heartbeat(shared: Arc<Shared>) {
             }
             () = shared.renewals.news() => next = shared.deps.clock().now(),
             () = shared.deps.clock().sleep_until(next) => {
-                next = shared.deps.clock().now().saturating_add(shared.config.times.heartbeat);
+                next = shared.deps.clock().next_tick(shared.config.times.heartbeat);
                 for node in shared.watch() {
                     if busy.insert(Check::Call(node)) {
                         calls.push(call(Arc::clone(&shared), node).map(Check::Call).boxed());
@@ -114,6 +114,11 @@ async fn call(shared: Arc<Shared>, node: NodeId) -> NodeId {
     node
 }
 
+/// Returns true if a node with this store counts as full in heartbeats.
+pub(crate) fn is_full(store: Store) -> bool {
+    matches!(store, Store::Full | Store::Gone)
+}
+
 impl Shared {
     /// Makes the failure detector monitor the other nodes in the view, and returns them.
     fn watch(&self) -> BTreeSet<NodeId> {
@@ -144,12 +149,11 @@ impl Shared {
         let hears_this_node = link.is_none_or(|link| link.unheard < self.config.times.suspect / 2);
         self.callers.lock().record_message(node, now);
         self.record(node, heartbeat);
-        let mut response = self.own_heartbeat();
         // The replicas are most of a heartbeat, so they are sent twice only while one direction is broken.
-        if hears_this_node {
-            response.replicas.clear();
+        match hears_this_node {
+            true => self.heartbeat_without_replicas(),
+            false => self.own_heartbeat(),
         }
-        response
     }
 
     /// Records the response to a heartbeat. It lists replicas only while the node's own heartbeats do
@@ -170,8 +174,8 @@ impl Shared {
             .or_default()
             .record(took);
         let mut heartbeats = self.heartbeats.lock();
-        let known = heartbeats.entry(node).or_default();
         if response.replicas.is_empty() {
+            let known = Arc::make_mut(heartbeats.entry(node).or_default());
             response.replicas = std::mem::take(&mut known.replicas);
             *known = response;
         } else {
@@ -187,7 +191,7 @@ impl Shared {
             self.publish_transfer_request(heartbeat.hand_over);
             self.renewals
                 .note(node, heartbeat.generation, heartbeat.renewals);
-            self.heartbeats.lock().insert(node, heartbeat);
+            self.heartbeats.lock().insert(node, Arc::new(heartbeat));
         }
     }
 
@@ -213,6 +217,13 @@ impl Shared {
     pub(crate) fn own_heartbeat(&self) -> Heartbeat {
         let mut replicas = self.deps.replicas.borrow().clone();
         replicas.truncate(Heartbeat::MAX_REPLICAS);
+        Heartbeat {
+            replicas,
+            ..self.heartbeat_without_replicas()
+        }
+    }
+
+    fn heartbeat_without_replicas(&self) -> Heartbeat {
         let store = self.deps.groups.store.log().store();
         // A borrow inside the struct below would last until its end. Borrowing the view again
         // meanwhile, as `view_hash` does, deadlocks if a new view is waiting to be published.
@@ -222,8 +233,8 @@ impl Shared {
             generation: self.member().map(|me| me.generation).unwrap_or_default(),
             view,
             leader: self.leader(),
-            replicas,
-            full: matches!(store, Store::Full | Store::Gone),
+            replicas: Vec::new(),
+            full: is_full(store),
             store_gone: store == Store::Gone,
             hand_over: *self.hand_over.borrow(),
             sync: self.sync(),
@@ -267,7 +278,9 @@ impl Shared {
     pub(crate) fn full(&self) -> BTreeSet<NodeId> {
         let seen = self.seen().into_iter();
         let full = seen.filter(|(_, seen)| seen.alive && seen.heartbeat.full);
-        let own = self.member().filter(|_| self.own_heartbeat().full);
+        let own = self
+            .member()
+            .filter(|_| is_full(self.deps.groups.store.log().store()));
         let own = own.map(|me| me.node);
         full.map(|(node, _)| node).chain(own).collect()
     }

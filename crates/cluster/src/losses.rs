@@ -50,7 +50,7 @@ pub(crate) async fn report(shared: Arc<Shared>, me: Identity) {
             }
             last_error = refused;
         }
-        shared.deps.clock().sleep(shared.config.times.round).await;
+        shared.deps.clock().tick(shared.config.times.round).await;
     }
 }
 

@@ -45,7 +45,7 @@ pub(crate) async fn renew(shared: Arc<Shared>, me: Identity) {
         tokio::select! {
             biased;
             () = renewals.wanted.notified() => {}
-            () = shared.deps.clock().sleep(shared.config.times.renew) => {}
+            () = shared.deps.clock().tick(shared.config.times.renew) => {}
         }
     }
 }
@@ -54,7 +54,7 @@ pub(crate) async fn renew(shared: Arc<Shared>, me: Identity) {
 /// down has missed that node's heartbeats.
 pub(crate) async fn learn(shared: Arc<Shared>) {
     for round in 0.. {
-        shared.deps.clock().sleep(shared.config.times.round).await;
+        shared.deps.clock().tick(shared.config.times.round).await;
         shared.fetch_renewal_counts(round).await;
     }
 }

@@ -341,7 +341,7 @@ pub(crate) fn eviction_reason(view: &View, node: NodeId) -> Option<Refusal> {
 pub(crate) async fn follow(shared: Arc<Shared>, identity: Identity) {
     let (mut quiet, mut last) = (0, 0);
     loop {
-        shared.deps.clock().sleep(shared.config.times.round).await;
+        shared.deps.clock().tick(shared.config.times.round).await;
         let (Some(group), Some(me)) = (shared.group(), shared.member()) else {
             continue;
         };

@@ -70,7 +70,7 @@ pub(crate) struct Shared {
     /// The round trips to each node that has responded.
     pub(crate) round_trips: Mutex<BTreeMap<NodeId, RoundTrips>>,
     /// The last heartbeat of each node.
-    pub(crate) heartbeats: Mutex<BTreeMap<NodeId, Heartbeat>>,
+    pub(crate) heartbeats: Mutex<BTreeMap<NodeId, Arc<Heartbeat>>>,
     pub(crate) view_hash: Mutex<CachedHash>,
     /// The nodes whose addresses lead to another cluster.
     pub(crate) misrouted: Mutex<BTreeSet<NodeId>>,

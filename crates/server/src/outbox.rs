@@ -75,7 +75,7 @@ impl Relay {
 
     async fn leadership_other_than(&self, term: Option<Term>) -> Option<Term> {
         while self.term() == term {
-            self.clock.sleep(LEADER_INTERVAL).await;
+            self.clock.tick(LEADER_INTERVAL).await;
         }
         self.term()
     }

@@ -28,7 +28,7 @@ pub(crate) async fn free_when_full(shared: Arc<Shared>) {
     // The entries that each replica and its leader had applied at the last round, and its time.
     let mut last = (Vec::new(), Duration::ZERO);
     loop {
-        storage.clock.sleep(CHECK_INTERVAL).await;
+        storage.clock.tick(CHECK_INTERVAL).await;
         let is_full = log.store() == Store::Full;
         storage.is_full.store(is_full, Ordering::Relaxed);
         if !(storage.wants_room.swap(false, Ordering::Relaxed) || is_full) {

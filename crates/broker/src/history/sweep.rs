@@ -23,7 +23,7 @@ pub(crate) async fn run(lead: Arc<Leadership>) {
         let (mut version, mut due_ms) = (None, 0);
         let mut walked_at = lead.clock.now();
         loop {
-            lead.clock.sleep(CHECK_INTERVAL).await;
+            lead.clock.tick(CHECK_INTERVAL).await;
             let (rules, topics, settled, forgets) = {
                 let shard = lead.replica.read();
                 let Some(paging) = shard.paging() else {

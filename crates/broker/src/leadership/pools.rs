@@ -10,7 +10,6 @@ use fanfare_core::leader::Bytes;
 use fanfare_core::name::TopicName;
 use fanfare_core::quota::QuotaTable;
 use fanfare_core::topic::Topic;
-use fanfare_host::within;
 
 use super::Leadership;
 use crate::archive::Fault;
@@ -45,12 +44,10 @@ impl Leadership {
                 if let Err(fault) = self.update_pools().await {
                     tracing::debug!(shard = %self.shard, %fault, "the topics could not be sampled");
                 }
-                let has_changed = async {
-                    if views.changed().await.is_err() {
-                        std::future::pending::<()>().await;
-                    }
-                };
-                within(&*self.clock, UPDATE_INTERVAL, has_changed).await;
+                tokio::select! { biased;
+                    Ok(()) = views.changed() => {}
+                    () = self.clock.tick(UPDATE_INTERVAL) => {}
+                }
             }
         };
         self.over.run_until_cancelled(updates).await;

@@ -59,7 +59,7 @@ pub(super) fn tick(shared: &Shared, me: &ShardsRef) {
     let (clock, me) = (Arc::clone(&shared.deps.groups.clock), me.clone());
     shared.spawn(async move {
         loop {
-            clock.sleep(TICK_INTERVAL).await;
+            clock.tick(TICK_INTERVAL).await;
             if me.cast(Msg::Tick).is_err() {
                 return;
             }

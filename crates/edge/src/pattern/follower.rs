@@ -48,13 +48,13 @@ pub(super) async fn run(relay: Arc<PatternRelay>) {
     for shard in relay.state.directory.shards() {
         follower.follow(shard);
     }
-    let mut check = clock.sleep(CHECK_INTERVAL);
+    let mut check = clock.tick(CHECK_INTERVAL);
     loop {
         tokio::select! {
             biased;
             () = &mut check => {
                 follower.check_links(clock.now());
-                check = clock.sleep(CHECK_INTERVAL);
+                check = clock.tick(CHECK_INTERVAL);
             }
             Some(shard) = follower.searches.next() => follower.follow(shard),
             batches = poll_fn(|cx| exchange(&relay, &mut follower.links, cx)) => {

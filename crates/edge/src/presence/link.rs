@@ -84,11 +84,11 @@ impl Link<'_> {
         let (reports, to_leaders) = mpsc::channel(1);
         let mut questions = peer.presence(presence.deps.node, to_leaders);
         let mut changed = presence.changed.subscribe();
-        let (mut received, mut sent) = (clock.now(), clock.now());
+        let (mut received, mut next_heartbeat) = (clock.now(), clock.next_tick(HEARTBEAT));
         loop {
             changed.mark_unchanged();
             let has_claims = presence.with(|local, _| local.has_claims(node));
-            let must_send = has_claims || clock.now() >= sent + HEARTBEAT;
+            let must_send = has_claims || clock.now() >= next_heartbeat;
             tokio::select! { biased;
                 question = questions.recv() => {
                     let Some(question) = question else { return };
@@ -104,10 +104,10 @@ impl Link<'_> {
                     let Ok(room) = room else { return };
                     let claims = presence.with(|local, now| local.next_claims(node, now));
                     room.send(claims.map_or(Report::Heartbeat, Report::Claims));
-                    sent = clock.now();
+                    next_heartbeat = clock.next_tick(HEARTBEAT);
                 }
                 _ = changed.changed(), if !must_send => {}
-                () = clock.sleep_until(sent + HEARTBEAT), if !must_send => {}
+                () = clock.sleep_until(next_heartbeat), if !must_send => {}
             }
         }
     }

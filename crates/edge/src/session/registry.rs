@@ -38,8 +38,9 @@ use crate::state::{EdgeState, leaving};
 
 pub use roster::Roster;
 
-/// The sessions are divided into this many slots, each of which is checked once a second.
-const SLOTS: usize = 16;
+/// The sessions are divided into this many slots, each of which is checked once a second. With
+/// ten, the checks share their wake-ups with the node's other timers.
+const SLOTS: usize = 10;
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// All sessions of an edge, and the services that they share. Cheap to clone.
@@ -260,11 +261,10 @@ impl Sessions {
         let mut behind = LagCounter::default();
         let stall = self.state.config.sessions.write_stall;
         loop {
-            let step = deps.clock.sleep(TICK_INTERVAL / SLOTS as u32);
             tokio::select! {
                 biased;
                 () = deps.stop.cancelled() => break,
-                () = step => {}
+                () = deps.clock.tick(TICK_INTERVAL / SLOTS as u32) => {}
             }
             let (now, wall_ms) = (deps.clock.now(), deps.clock.wall_ms());
             for row in self.shared.slots[at].lock().values() {

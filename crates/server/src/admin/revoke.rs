@@ -276,7 +276,7 @@ pub(crate) async fn report_revocations(
         for remark in remarks.replace_all("revocations ", problems.collect()) {
             tracing::warn!("this node {remark}");
         }
-        clock.sleep(CHECK_INTERVAL).await;
+        clock.tick(CHECK_INTERVAL).await;
     }
 }
 

@@ -118,7 +118,7 @@ impl StorageAdmin {
     pub(super) fn heartbeats(&self) -> BTreeMap<NodeId, Heartbeat> {
         let seen = self.handle.seen().into_iter();
         let own = (self.handle.identity().node, self.handle.heartbeat());
-        let others = seen.map(|(id, seen)| (id, seen.heartbeat));
+        let others = seen.map(|(id, seen)| (id, Arc::unwrap_or_clone(seen.heartbeat)));
         others.chain([own]).collect()
     }
 

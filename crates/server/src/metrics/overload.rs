@@ -18,7 +18,7 @@ use crate::remarks::Remarks;
 /// Reports the state of the admission queue until the node stops.
 pub(crate) async fn report(queue: AdmissionQueue, edge: Arc<Edge>, metrics: Arc<Metrics>) {
     loop {
-        edge.deps().clock.sleep(REPORT_INTERVAL).await;
+        edge.deps().clock.tick(REPORT_INTERVAL).await;
         let view = Arc::clone(&edge.deps().view.borrow());
         let report = queue.take_report();
         metrics.overload.update(report, &view, &metrics.remarks);

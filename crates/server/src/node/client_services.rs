@@ -137,7 +137,7 @@ async fn report_pools(edge: Arc<Edge>, metrics: Arc<Metrics>) {
         known = quotas;
         edge.set_tenants(&tenants);
         metrics.pools.update_node(&edge.pools(), &metrics.remarks);
-        edge.deps().clock.sleep(POOLS_INTERVAL).await;
+        edge.deps().clock.tick(POOLS_INTERVAL).await;
     }
 }
 

@@ -46,7 +46,7 @@ pub(super) async fn watch(node: NodeContext, config: Config, cluster: Option<Clu
             change_budget(cluster, budget, decision.history_budget);
             budget = decision.history_budget;
         }
-        node.clock.sleep(decision.next).await;
+        node.clock.tick(decision.next).await;
         // A measurement fails while the process has no file descriptor left.
         memory = memory_use().unwrap_or(memory);
     }

@@ -11,12 +11,16 @@ const CAUSES: &str = "it was stopped, its machine was paused, or it got no CPU t
 /// The minimum average delay that is reported to the cluster. Shorter delays are normal under load,
 /// and must not cause a leadership transfer.
 const MIN_REPORTED_DELAY: Duration = Duration::from_millis(25);
+/// How far each tick moves towards those of the node's other timers. A cgroup's quota has the same
+/// period as the ticks, so ticks at fixed times could all fall into the throttled part of it.
+const MAX_SHIFT: Duration = Duration::from_millis(10);
 
 /// Watches for pauses until the node stops.
 pub(super) async fn watch(node: NodeContext) {
     let (mut pauses, mut pause_stats) = (Pauses::default(), PauseStats::default());
     loop {
-        let due = node.clock.now() + Pauses::TICK_INTERVAL;
+        let earliest = node.clock.now() + Pauses::TICK_INTERVAL - MAX_SHIFT;
+        let due = node.clock.next_tick(Pauses::TICK_INTERVAL).max(earliest);
         node.clock.sleep_until(due).await;
         let now = node.clock.now();
         node.backlog.record_tick(now);

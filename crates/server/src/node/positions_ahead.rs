@@ -13,7 +13,7 @@ const REMARK_TIME: Duration = Duration::from_secs(3_600);
 pub(super) async fn watch(node: NodeContext) {
     let (mut seen, mut until) = (0, Duration::ZERO);
     loop {
-        node.clock.sleep(CHECK_INTERVAL).await;
+        node.clock.tick(CHECK_INTERVAL).await;
         let (count, now) = (node.metrics.broker.positions_ahead.get(), node.clock.now());
         if count > seen {
             (seen, until) = (count, now + REMARK_TIME);

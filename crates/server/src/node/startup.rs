@@ -340,7 +340,7 @@ async fn report(shared: Arc<Shared>, broker: Arc<Broker>, handle: ClusterHandle)
             *known = full;
             changed
         });
-        shared.clock.sleep(REPORT_INTERVAL).await;
+        shared.clock.tick(REPORT_INTERVAL).await;
     }
 }
 

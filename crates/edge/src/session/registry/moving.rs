@@ -5,10 +5,10 @@ use fanfare_core::outage::{Interest, Outage, SilentShards};
 use super::{Row, SLOTS, Sessions, TICK_INTERVAL};
 use crate::session::messages::Msg;
 
-/// The most sessions that end in each sixteenth of a second. The other nodes then get about 4,000 new
+/// The most sessions that end in each tenth of a second. The other nodes then get about 4,000 new
 /// sessions a second, which they can open beside their usual work.
-const MAX_MOVED_PER_SLOT: usize = 256;
-/// The outage is updated after this many slots, which is as often as the node reports its coverage.
+const MAX_MOVED_PER_SLOT: usize = 400;
+/// The outage is updated after this many slots, which is at least as often as the node reports its coverage.
 const SLOTS_PER_UPDATE: usize = SLOTS / 4;
 
 impl Sessions {
@@ -17,7 +17,7 @@ impl Sessions {
         let (state, common) = (&self.state, self.common());
         let mut silent = SilentShards::default();
         for slot in (0..SLOTS).cycle() {
-            state.deps.clock.sleep(TICK_INTERVAL / SLOTS as u32).await;
+            state.deps.clock.tick(TICK_INTERVAL / SLOTS as u32).await;
             if slot == 0 {
                 let now = state.deps.clock.now();
                 silent.topics = common.relays.silent_shards(now);
