@@ -8,6 +8,8 @@
   .ci/peers cluster-backend  measures one scenario on three nodes, and updates its row and ratios in figures.md
   .ci/peers cluster-throughput --print --repetitions 1 --column fanfare --column JetStream
                              a quick look, which changes no file
+  .ci/peers --against OLD_BINARY [NAME...]
+                             compares FANFARE_BIN with another binary on three nodes, in short runs, and only prints
   .ci/peers --guard          runs the tool's tests and a few scenarios; exits with 1 if fanfare exceeds a limit
 
 Needs two CPUs, a quiet machine, and Debian's packages of Nchan and Redis, which are installed if possible.
@@ -21,21 +23,19 @@ environment:
   TMPDIR       where the servers keep their data; it should be on a disk"""
 
 import argparse
-import json
 import os
 import subprocess
 import sys
 
-from . import cluster, guard, performance, single, tables
+from . import against, cluster, guard, performance, single, tables
 from .centrifugo import command as centrifugo
-from .figures import RATIOS
+from .figures import PAIRS, RATIOS, RUNS
 from .processes import (
     FAILURES,
     NATS_HELP,
     ROOT,
     TOOL,
     Cell,
-    Result,
     Results,
     Setup,
     build,
@@ -43,6 +43,7 @@ from .processes import (
     nats_version,
     prepare_process,
     provide,
+    record,
 )
 
 TITLES = ({name: each[0] for name, each in single.SCENARIOS.items()}
@@ -55,20 +56,26 @@ def parse_arguments() -> argparse.Namespace:
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("names", nargs="*", metavar="NAME", help="a scenario, or a part of the names of several")
     parser.add_argument("--repetitions", type=int, metavar="N",
-                        help="runs of each cell (default: 5 if a scenario has three nodes, and otherwise 3)")
+                        help=f"runs of each cell (default: {PAIRS} for a ratio, {RUNS} for other figures, and 3 if no "
+                             "scenario has three nodes)")
+    parser.add_argument("--against", metavar="OLD_BINARY", help="the binary of fanfare to compare with")
     parser.add_argument("--print", action="store_true", help="only print the tables")
     parser.add_argument("--column", action="append", metavar="NAME",
                         choices=list(dict.fromkeys([*single.COLUMNS, *cluster.COLUMNS])),
                         help="measure only this column of the tables; can be repeated, and implies --print")
     parser.add_argument("--guard", action="store_true", help="check the limits, and write nothing")
     parser.add_argument("--redraw", action="store_true", help="draw the saved results, and measure nothing")
-    args = parser.parse_args()
-    if args.redraw and (args.names or args.column or args.repetitions or args.print or args.guard):
+    args = parser.parse_intermixed_args()
+    if args.redraw and (args.names or args.column or args.repetitions or args.print or args.guard or args.against):
         parser.error("--redraw takes no other arguments")
     if args.repetitions is not None and args.repetitions < 1:
         parser.error("--repetitions must be at least 1")
     if args.guard and (args.names or args.column):
         parser.error("--guard has its own scenarios and columns")
+    if args.against and (args.guard or args.column):
+        parser.error("--against takes neither --guard nor --column")
+    if args.against and not (os.path.isfile(args.against) and os.access(args.against, os.X_OK)):
+        parser.error(f"{args.against} is not an executable file")
     return args
 
 
@@ -114,29 +121,36 @@ def available(cells: list[Cell], nats: str) -> list[Cell]:
     return [cell for cell in cells if kinds.get(cell) not in missing]
 
 
-def measure_all(setup: Setup, cells: list[Cell], repetitions: int) -> Results:
+def count_runs(cells: list[Cell], repetitions: int | None) -> dict[Cell, int]:
+    in_ratios = {cell for ratio in RATIOS for cell in ratio.cells()}
+    others = RUNS if any(name in cluster.SCENARIOS for name, _ in cells) else 3
+    return {cell: repetitions or (PAIRS if cell in in_ratios else others) for cell in cells}
+
+
+def measure_all(setup: Setup, runs: dict[Cell, int]) -> Results:
     """Measures the cells in turns, so that a temporary disturbance does not affect all runs of one cell.
 
-    Every other repetition reverses the order of the clusters, so that a drift favours none of them."""
+    The clusters of a scenario run one after the other, and in reverse in every other repetition, so that a drift
+    favours none of them."""
     results: Results = {}
-
-    def record(cell: Cell, repetition: int, outcome: Result | str) -> None:
-        if not isinstance(outcome, str):
-            results.setdefault(cell, []).append(outcome | {"repetition": repetition})
-        summary = f"FAILED: {outcome}" if isinstance(outcome, str) else json.dumps(outcome)
-        print(f"peers: {cell[0]}: {cell[1]}: {summary}", file=sys.stderr, flush=True)
-
-    for repetition in range(repetitions):
-        for column in reversed(cluster.COLUMNS) if repetition % 2 else cluster.COLUMNS:
-            scenarios = [name for name in cluster.SCENARIOS if (name, column) in cells]
-            for name, outcome in cluster.measure(setup, column, scenarios, repetition):
-                record((name, column), repetition, outcome)
+    for repetition in range(max(runs.values(), default=0)):
+        cells = [cell for cell, count in runs.items() if repetition < count]
+        for group in cluster.groups():
+            for column in reversed(cluster.COLUMNS) if repetition % 2 else cluster.COLUMNS:
+                scenarios = {name: "" for name in group if (name, column) in cells}
+                for name, outcome in cluster.measure(setup, column, scenarios, repetition):
+                    record(results, (name, column), repetition, outcome)
         for cell in (cell for cell in cells if cell[0] in single.SCENARIOS):
             try:
-                record(cell, repetition, single.measure(setup, cell))
+                record(results, cell, repetition, single.measure(setup, cell))
             except FAILURES as why:
-                record(cell, repetition, str(why))
+                record(results, cell, repetition, str(why))
     return results
+
+
+def build_setup(fanfare: str | None, cpus: list[int]) -> Setup:
+    return Setup(fanfare=fanfare or build(ROOT, "dist", "fanfare", "-p", "fanfare-cli"),
+                 tool=build(TOOL, "release", "fanfare-peers"), server_cpu=cpus[0], client_cpu=cpus[1])
 
 
 def main() -> None:
@@ -146,6 +160,10 @@ def main() -> None:
     args = parse_arguments()
     if args.redraw:
         performance.draw()
+        return
+    if args.against:
+        names, cpus = against.choose(args.names), prepare_process()
+        against.compare(build_setup(find_program("FANFARE_BIN"), cpus), args.against, names, args.repetitions or PAIRS)
         return
     chosen = guard.CELLS if args.guard else choose(args.names, args.column)
     cpus = prepare_process()
@@ -157,26 +175,24 @@ def main() -> None:
     cells = available(chosen, nats)
     if args.guard:
         subprocess.run(["cargo", "test", "--quiet", "--locked"], cwd=TOOL, check=True, stdout=sys.stderr)
-    setup = Setup(fanfare=fanfare or build(ROOT, "dist", "fanfare", "-p", "fanfare-cli"),
-                  tool=build(TOOL, "release", "fanfare-peers"),
-                  nats=nats, server_cpu=cpus[0], client_cpu=cpus[1])
+    setup = build_setup(fanfare, cpus)._replace(nats=nats)
     if any(name == cluster.CATCH_UP for name, _ in cells):
         flags = ("-p", "fanfare-tools", "--bin", "fanfare-measure")
         setup = setup._replace(measure=find_program("MEASURE_BIN") or build(ROOT, "dist", "fanfare-measure", *flags))
-    repetitions = args.repetitions or (5 if any(name in cluster.SCENARIOS for name, _ in cells) else 3)
-    results = measure_all(setup, cells, repetitions)
+    runs = count_runs(cells, args.repetitions)
+    results = measure_all(setup, runs)
     if args.guard:
         sys.exit(0 if guard.within_limits(cells, results) else 1)
     tables.show(results)
     if not (args.print or args.column):
         # All figures of that page come from the same run.
         if set(performance.CELLS) <= set(chosen):
-            performance.save(tables.caption(tables.measured_versions(setup, cells), repetitions), results)
+            performance.save(tables.caption(tables.measured_versions(setup, cells), runs.values()), results)
             performance.draw()
         # A row of which a ratio needed only some cells must not replace the complete one.
         complete = {name for name in TITLES if set(cells_of(name)) <= set(chosen)}
-        tables.write(setup, results, complete, repetitions)
-    if failed := [" ".join(cell) for cell in cells if len(results.get(cell, [])) < repetitions]:
+        tables.write(setup, results, complete)
+    if failed := [" ".join(cell) for cell in cells if len(results.get(cell, [])) < runs[cell]]:
         raise SystemExit(f"peers: some or all runs failed: {'; '.join(failed)}")
 
 

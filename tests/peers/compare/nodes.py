@@ -1,8 +1,7 @@
-"""Starts the nodes of fanfare or of NATS JetStream, all on one CPU."""
+"""Starts the nodes of fanfare or of NATS JetStream, all on the same CPUs."""
 
 import http.client
 import json
-import re
 import socket
 import time
 from collections.abc import Callable
@@ -53,7 +52,8 @@ def start_fanfare(stack: ExitStack, setup: Setup, shards: int | None = None, cou
     nodes = []
     for node in planned:
         # A publisher connects long before its first request.
-        command = ["env", "FANFARE_EDGE__HEADER_TIMEOUT=60s", *secret, node.program, *node.arguments()]
+        variables = ["FANFARE_EDGE__HEADER_TIMEOUT=60s", *secret, *setup.settings]
+        command = ["env", *variables, node.program, *node.arguments()]
         # All compared servers are started by `server`, so that the system schedules them alike.
         start = starter(stack, setup, command, temporary_directory(stack), [node.ports["ops"]])
         nodes.append(Node(start(), node.ports["edge"], node.ports["grpc"], node.ports["ops"], start))
@@ -72,19 +72,21 @@ def start_fanfare(stack: ExitStack, setup: Setup, shards: int | None = None, cou
     return Cluster(nodes, lambda: wait_for("a leader of every shard", leaders))
 
 
+def metrics(node: Node, *names: str) -> list[float]:
+    """Returns these metrics of a node of fanfare."""
+    with closing(http.client.HTTPConnection("127.0.0.1", node.ops_port, timeout=10)) as connection:
+        connection.request("GET", "/metrics")
+        values = dict(line.partition(" ")[::2] for line in connection.getresponse().read().decode().splitlines())
+    if missing := [name for name in names if name not in values]:
+        raise RuntimeError(f"a node has no metric {missing[0]}")
+    return [float(values[name]) for name in names]
+
+
 def elections(cluster: Cluster) -> int:
     """Returns how often a group of a fanfare cluster has lost its leader and elected one.
 
     Comparing leaders would also count the transfers by which a new cluster balances them."""
-    total = 0
-    for node in cluster.nodes:
-        with closing(http.client.HTTPConnection("127.0.0.1", node.ops_port, timeout=10)) as connection:
-            connection.request("GET", "/metrics")
-            found = re.search(rb"^fanfare_elections_total (\d+)", connection.getresponse().read(), re.MULTILINE)
-        if not found:
-            raise RuntimeError("a node has no metric fanfare_elections_total")
-        total += int(found[1])
-    return total
+    return sum(int(metrics(node, "fanfare_elections_total")[0]) for node in cluster.nodes)
 
 
 def start_jetstream(stack: ExitStack, setup: Setup, sync: bool = False, streams: int = 1) -> Cluster:

@@ -41,6 +41,15 @@ class Setup(NamedTuple):
     redis: str = "redis-server"
     centrifugo: str = "centrifugo"
     measure: str | None = None  # fanfare-measure, if a scenario needs it
+    has_two_cpus: bool = False  # Servers start a thread for each CPU that they may use.
+    settings: tuple[str, ...] = ()  # further variables of fanfare's nodes, as NAME=VALUE
+
+    def server_cpus(self) -> str:
+        """The second one is the client's only if the machine has no third."""
+        if not self.has_two_cpus:
+            return str(self.server_cpu)
+        spare = os.sched_getaffinity(0) - {self.server_cpu, self.client_cpu}
+        return f"{self.server_cpu},{min(spare, default=self.client_cpu)}"
 
 
 def prepare_process() -> list[int]:
@@ -69,6 +78,24 @@ def run_tool(setup: Setup, arguments: str, pids: list[int]) -> Result:
     output = run(setup.tool, *arguments.split(), "--pid", ",".join(map(str, pids)),
                  "--cpus", f"{setup.server_cpu},{setup.client_cpu}")
     return dict(json.loads(output))
+
+
+def record(results: Results, cell: Cell, repetition: int, outcome: Result | str) -> None:
+    """Prints the result of a run or why it failed, and keeps a result."""
+    if not isinstance(outcome, str):
+        results.setdefault(cell, []).append(outcome | {"repetition": repetition})
+    summary = f"FAILED: {outcome}" if isinstance(outcome, str) else json.dumps(outcome)
+    print(f"peers: {cell[0]}: {cell[1]}: {summary}", file=sys.stderr, flush=True)
+
+
+def cpu_seconds(pid: int) -> float:
+    """Returns the CPU time of a process to the nanosecond, including that of threads which have ended."""
+    return time.clock_gettime(~pid << 3 | 2)  # This is how Linux computes clock_getcpuclockid(3).
+
+
+def resident_mib(pid: int) -> float:
+    pages = int(pathlib.Path(f"/proc/{pid}/statm").read_text().split()[1])
+    return pages * resource.getpagesize() / 2**20
 
 
 def build(workspace: pathlib.Path, profile: str, binary: str, *flags: str) -> str:
@@ -127,10 +154,10 @@ def write_config(file: str, directory: pathlib.Path, values: dict[str, str]) -> 
 
 @contextmanager
 def server(setup: Setup, command: list[str], directory: pathlib.Path, ports: list[int]) -> Iterator[int]:
-    """Runs a server on the server's CPU, and yields its process ID once it listens on all the ports."""
+    """Runs a server on the server's CPUs, and yields its process ID once it listens on all the ports."""
     log_path = directory / "output.log"
     with log_path.open("wb") as log:
-        process = subprocess.Popen(["taskset", "-c", str(setup.server_cpu), *command], cwd=directory,
+        process = subprocess.Popen(["taskset", "-c", setup.server_cpus(), *command], cwd=directory,
                                    stdout=log, stderr=log, start_new_session=True)
     try:
         if not listens(process, ports):

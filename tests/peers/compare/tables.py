@@ -5,11 +5,11 @@ import platform
 import re
 import subprocess
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
 from . import cluster, performance, single
-from .figures import RATIOS, cluster_cell, rounded, single_cell
+from .figures import RATIOS, cluster_cell, single_cell
 from .pages import read_part, write_part
 from .processes import ROOT, Cell, Result, Results, Setup, nats_version
 
@@ -57,12 +57,11 @@ def cluster_tables(results: Results, scenarios: set[str], cluster_cells: list[Ce
     The table of the clusters has only the given cells."""
     chosen = {cell: runs for cell, runs in results.items() if cell[0] in scenarios}
     columns = [column for column in cluster.COLUMNS if any(column == cell[1] for cell in cluster_cells)]
-    ratios = {ratio.title: [f"{value:.2f}" if value < 10 else rounded(value)]
-              for ratio in RATIOS if (value := ratio.of(results)) is not None}
+    ratios = {ratio.title: [str(value)] for ratio in RATIOS if (value := ratio.of(results))}
     return [
         scenario_table("cluster", {name: cluster.SCENARIOS[name].title for name, _ in cluster_cells}, columns,
                        {cell: runs for cell, runs in chosen.items() if cell in cluster_cells}, cluster_cell),
-        Table("ratios", ["measured"], [ratio.title for ratio in RATIOS], ratios,
+        Table("ratios", ["geometric mean (95 % interval)"], [ratio.title for ratio in RATIOS], ratios,
               [cell for ratio in RATIOS if ratio.title in ratios for cell in ratio.cells()]),
     ]
 
@@ -103,13 +102,16 @@ def measured_versions(setup: Setup, cells: list[Cell]) -> dict[str, str]:
     return versions
 
 
-def caption(versions: dict[str, str], repetitions: int) -> str:
+def caption(versions: dict[str, str], counts: Iterable[int], summary: str = "medians") -> str:
+    """Describes figures, given the number of runs of each."""
     servers = ", ".join(f"{name} {version}" for name, version in sorted(versions.items()))
-    runs = f"medians of {repetitions} runs" if repetitions > 1 else "one run"
+    counts = sorted(counts)
+    span = f"{counts[0]} to {counts[-1]}" if counts[0] < counts[-1] else counts[0]
+    runs = f"{summary} of {span} runs" if counts[-1] > 1 else "one run"
     return "; ".join(filter(None, [f"{os.cpu_count()} CPUs ({platform.machine()})", servers, runs])) + "."
 
 
-def write(setup: Setup, results: Results, scenarios: set[str], repetitions: int) -> None:
+def write(setup: Setup, results: Results, scenarios: set[str]) -> None:
     """Replaces the rows of these scenarios and the measured ratios in the page, and keeps the other rows."""
     not_in_charts = [cell for cell in CLUSTER_CELLS if cell not in performance.CELLS]
     for table in cluster_tables(results, scenarios, not_in_charts):
@@ -118,5 +120,7 @@ def write(setup: Setup, results: Results, scenarios: set[str], repetitions: int)
             # The rows that are kept may be of servers that did not run this time.
             versions = dict(re.findall(r"(Nchan|NATS|Redis) (\d[\d.]*)[,;]", old))
             versions |= measured_versions(setup, table.sources)
-            write_part(PAGE, table.marker, [caption(versions, repetitions), "", *table.lines(old.splitlines())])
+            about = caption(versions, (len(results[cell]) for cell in table.sources),
+                            "geometric means" if table.marker == "ratios" else "medians")
+            write_part(PAGE, table.marker, [about, "", *table.lines(old.splitlines())])
             print(f"peers: the table `{table.marker}` is written to {PAGE}", file=sys.stderr)

@@ -93,11 +93,6 @@ pub fn publisher(write: impl Fn(&str, &[u8], &mut Vec<u8>) + 'static) -> Box<dyn
     Box::new(Publisher(write))
 }
 
-/// Creates a publisher that posts the bare payload to this path followed by the topic.
-pub fn publisher_at(path: &'static str, headers: String) -> Box<dyn Session> {
-    publisher(move |topic, payload, out| post(out, &format!("{path}{topic}"), &headers, payload))
-}
-
 struct Publisher<W>(W);
 
 impl<W: Fn(&str, &[u8], &mut Vec<u8>)> Session for Publisher<W> {

@@ -1,11 +1,13 @@
 //! `fanfare-peers`: a single-threaded benchmark client for push servers. `.ci/peers` starts the
 //! servers and summarizes the results.
 
+mod counters;
 mod crowd;
 mod drivers;
 mod engine;
 mod grpc;
 mod http;
+mod keys;
 mod losses;
 mod machine;
 mod meter;
@@ -56,6 +58,8 @@ options (default):
   --window (32)  messages in flight
   --rate         messages per second, instead of --window
   --secs         how long to publish, instead of --msgs; for `idle`, how long to wait
+  --settle (1000) milliseconds to wait once all subscribers are connected
+  --ops          PORT,...: for `fanout`, also report fanfare's log entries and syncs per message
   --kill         which of the processes in --pid to kill
   --cpus (0,1)   the CPUs of the server and of this process";
 
@@ -87,6 +91,14 @@ impl Options {
 
     fn get<T: FromStr>(&mut self, name: &str) -> Result<T, String> {
         self.maybe(name)?.ok_or(format!("--{name} is missing"))
+    }
+
+    /// Returns the values between the option's commas, or none if it is missing.
+    fn list<T: FromStr>(&mut self, name: &str) -> Result<Vec<T>, String> {
+        let text: Option<String> = self.maybe(name)?;
+        let values = text.iter().flat_map(|text| text.split(','));
+        let parsed: Result<_, _> = values.map(str::parse).collect();
+        parsed.map_err(|_| format!("--{name} takes numbers, separated by commas"))
     }
 
     /// Looks up a driver in `all` by name, and returns it with its addresses.
@@ -139,8 +151,6 @@ fn read(scenario: &str, mut options: Options) -> Result<(Scenario, Run), String>
     let cpus = cpus
         .split_once(',')
         .and_then(|(server, own)| Some((server.parse().ok()?, own.parse().ok()?)));
-    let pids: String = options.get("pid")?;
-    let pids: Result<Vec<u32>, _> = pids.split(',').map(str::parse).collect();
     let subscribe = if options.0.contains_key("users") {
         let (client, nodes) = options.driver("users", CLIENTS)?;
         (Audience::Users(client), nodes)
@@ -151,7 +161,8 @@ fn read(scenario: &str, mut options: Options) -> Result<(Scenario, Run), String>
     let run = Run {
         subscribe,
         publish: options.driver("publish", PUBLISHERS)?,
-        pids: pids.map_err(|_| "--pid takes numbers, separated by commas")?,
+        pids: options.list("pid")?,
+        ops: options.list("ops")?,
         kill: options.maybe("kill")?,
         cpus: cpus.ok_or("--cpus takes two numbers: 0,1")?,
         subs: options.maybe("subs")?.unwrap_or(1000),
@@ -160,11 +171,17 @@ fn read(scenario: &str, mut options: Options) -> Result<(Scenario, Run), String>
         msgs: options.maybe("msgs")?.unwrap_or(1000),
         size: options.maybe("size")?.unwrap_or(128),
         duration: options.maybe("secs")?.map(Duration::from_secs),
+        settle: options
+            .maybe("settle")?
+            .map_or(scenarios::SETTLE, Duration::from_millis),
         pace: options
             .maybe("rate")?
             .map_or(Pace::Window(window), Pace::Rate),
     };
     options.done()?;
+    if run.pids.is_empty() {
+        return Err("--pid is missing".into());
+    }
     if run.pubs == 0 || run.topics == 0 || run.subs < run.topics {
         return Err("a run has a publisher, a topic, and a subscriber for each topic".into());
     }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::counters::Counters;
 use crate::crowd::Crowd;
 use crate::drivers::{Client, Publisher, Subscriber};
 use crate::engine::{Engine, STALL};
@@ -29,6 +30,8 @@ pub struct Run {
     pub publish: (Publisher, Vec<SocketAddrV4>),
     /// The server's processes, whose trees are accounted.
     pub pids: Vec<u32>,
+    /// The ops ports of fanfare's nodes, if their counters are wanted.
+    pub ops: Vec<u16>,
     /// The process that the scenario kills.
     pub kill: Option<u32>,
     /// The CPUs of the server and of this process.
@@ -41,6 +44,8 @@ pub struct Run {
     pub size: usize,
     /// How long to publish. If set, it replaces `msgs`.
     pub duration: Option<Duration>,
+    /// How long the server has to finish its work for new subscribers.
+    pub settle: Duration,
     pub pace: Pace,
 }
 
@@ -120,7 +125,7 @@ fn subscribe(engine: &mut Engine, run: &Run, topics: &[String]) -> io::Result<Op
             Some(crowd)
         }
     };
-    engine.settle(SETTLE)?;
+    engine.settle(run.settle)?;
     Ok(crowd)
 }
 
@@ -150,7 +155,7 @@ pub fn warm_up(run: &Run) -> io::Result<(Engine, Publishing, Option<Crowd>)> {
         pace => pace,
     };
     publishing.run(&mut engine, run.topics.max(20) as u64, pace)?;
-    engine.settle(SETTLE / 4)?;
+    engine.settle(run.settle / 4)?;
     engine.meter.latency.reset();
     Ok((engine, publishing, crowd))
 }
@@ -159,6 +164,7 @@ pub fn warm_up(run: &Run) -> io::Result<(Engine, Publishing, Option<Crowd>)> {
 pub fn fanout(run: &Run) -> Measured {
     let (mut engine, mut publishing, crowd) = warm_up(run)?;
     let before = engine.meter.delivered;
+    let counters = Counters::read(&run.ops)?;
     let mark = Mark::now(run)?;
     let began = Instant::now();
     match run.duration {
@@ -174,6 +180,7 @@ pub fn fanout(run: &Run) -> Measured {
     let quantile_us = |share| engine.meter.latency.value_at_quantile(share) as f64 / 1e3;
     measured.push(("p50_us".into(), quantile_us(0.5)));
     measured.push(("p99_us".into(), quantile_us(0.99)));
+    measured.extend(Counters::read(&run.ops)?.since(&counters));
     verify(engine, publishing, crowd)?;
     Ok(measured)
 }
@@ -184,7 +191,7 @@ pub fn idle(run: &Run) -> Measured {
     let publishing = Publishing::open(&mut engine, run)?;
     let before = usage(&run.pids).kib;
     let crowd = subscribe(&mut engine, run, &publishing.topics)?;
-    engine.settle(run.duration.unwrap_or(SETTLE))?;
+    engine.settle(run.duration.unwrap_or(run.settle))?;
     let after = usage(&run.pids).kib;
     verify(engine, publishing, crowd)?;
     Ok(vec![

@@ -7,8 +7,8 @@
                                    compares two builds of fanfare
 
 Each row is saved in tests/peers/centrifugo.json as soon as it ends. The page is drawn if all saved rows are from the
-same binary, and shows the others as not measured. All rows take about an hour. With --setup, --old, --load,
---repetitions or GOGC, neither file changes.
+same binary, and shows the others as not measured. All rows take about two and a half hours. With --setup, --old,
+--load, --repetitions or GOGC, neither file changes.
 
 environment:
   FANFARE_BIN     the binary to measure (default: one is built with the profile `dist`)
@@ -26,6 +26,7 @@ import sys
 import time
 from pathlib import Path
 
+from ..figures import PAIRS, RUNS
 from ..processes import FAILURES, ROOT, TOOL, Result, Setup, build, find_program, prepare_process, provide, run
 from ..tables import caption
 from . import report
@@ -33,7 +34,6 @@ from .rows import ROWS, measure
 from .setups import OLD, PUBLISHED, SYSTEMS, WITH_REDIS
 
 SAVED = TOOL / "centrifugo.json"
-REPETITIONS = 5
 LISTING = "\n".join(["rows:", *(f"  {name:16}{row.title}" for name, row in ROWS.items()),
                      "set-ups:", *(f"  {name:16}{SYSTEMS[name].title}" for name in PUBLISHED)])
 
@@ -48,13 +48,14 @@ def parse_arguments(words: list[str]) -> argparse.Namespace:
                         help="also measure fanfare's set-ups with this binary")
     parser.add_argument("--load", default="", metavar="OPTIONS",
                         help="replace options of the client, as in --load '--subs 500 --secs 20'")
-    parser.add_argument("--repetitions", type=int, default=REPETITIONS, metavar="N", help="default: %(default)s")
+    parser.add_argument("--repetitions", type=int, metavar="N",
+                        help=f"default: {PAIRS}, and {RUNS} for the rows that kill a process, which have no ratios")
     parser.add_argument("--results", type=Path, metavar="FILE", help="use this file, and leave the page as it is")
     parser.add_argument("--redraw", action="store_true", help="measure nothing")
     args = parser.parse_intermixed_args(words)
     is_changed = args.setup or args.old or args.load or "GOGC" in os.environ
-    args.is_standard = not is_changed and args.repetitions == REPETITIONS
-    if args.repetitions < 1:
+    args.is_standard = not is_changed and args.repetitions is None
+    if args.repetitions is not None and args.repetitions < 1:
         parser.error("--repetitions must be at least 1")
     if args.redraw and (args.names or not args.is_standard):
         parser.error("--redraw takes only --results")
@@ -89,10 +90,14 @@ def versions_of(setup: Setup) -> dict[str, str]:
     return {name: re.findall(r"\d+\.\d+\.\d+", text)[0] for name, text in texts.items()}
 
 
+def count_runs(row: str, args: argparse.Namespace) -> int:
+    return args.repetitions or (RUNS if ROWS[row].kills else PAIRS)
+
+
 def measure_row(setup: Setup, row: str, systems: list[str], args: argparse.Namespace) -> dict[str, list[Result]]:
     """Every other repetition reverses the order of the set-ups, so that a drift favours none of them."""
     runs: dict[str, list[Result]] = {name: [] for name in systems}
-    for repetition in range(args.repetitions):
+    for repetition in range(count_runs(row, args)):
         for name in reversed(systems) if repetition % 2 else systems:
             began, programs = time.monotonic(), setup._replace(fanfare=args.old) if name in OLD else setup
             try:
@@ -112,14 +117,14 @@ def measure_all(args: argparse.Namespace) -> tuple[dict[str, report.Measured], l
                   tool=build(TOOL, "release", "fanfare-peers"), server_cpu=cpus[0], client_cpu=cpus[1],
                   centrifugo=provide("CENTRIFUGO_BIN", "needs_centrifugo"),
                   redis=provide("REDIS_SERVER", "needs_redis"))
-    versions = versions_of(setup)
+    about = caption(versions_of(setup), (count_runs(row, args) for row in ROWS))
     binary = hashlib.sha256(Path(setup.fanfare).read_bytes()).hexdigest()
     rows, failed = {}, []
     for row, systems in chosen.items():
         runs = measure_row(setup, row, systems, args)
-        if any(len(each) < args.repetitions for each in runs.values()):
+        if any(len(each) < count_runs(row, args) for each in runs.values()):
             failed.append(row)
-        rows[row] = report.Measured(about=caption(versions, args.repetitions), binary=binary,
+        rows[row] = report.Measured(about=about, binary=binary,
                                     is_standard=args.is_standard and row not in failed, runs=runs)
         if args.results or args.is_standard:
             report.save(args.results or SAVED, row, rows[row])

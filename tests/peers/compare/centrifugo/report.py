@@ -6,7 +6,7 @@ from operator import itemgetter
 from pathlib import Path
 from typing import NamedTuple, TypedDict
 
-from ..figures import Ratio, median, rounded
+from ..figures import median, paired, rounded
 from ..pages import write_part
 from ..performance import PAGE, Group, write_chart
 from ..processes import Result, Results
@@ -94,10 +94,10 @@ def ratios(results: Results, figures: list[Figure]) -> list[str]:
     cells = {}
     for title, row, field, _ in figures:
         for other, own in PAIRS.items():
-            if (ratio := Ratio(title, itemgetter(field), (row, own), (row, other)).of(results)) is not None:
-                is_behind = ratio < 1 if field == "per_s" else ratio > 1
+            if ratio := paired(results.get((row, own), []), results.get((row, other), []), field):
+                is_behind = ratio.mean < 1 if field == "per_s" else ratio.mean > 1
                 column = f"{SYSTEMS[own].title} / {SYSTEMS[other].title}"
-                cells[title, column] = f"**{ratio:.2f}**" if is_behind else f"{ratio:.2f}"
+                cells[title, column] = f"**{ratio}**" if is_behind else str(ratio)
     return table(cells)
 
 

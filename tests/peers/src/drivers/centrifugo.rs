@@ -5,6 +5,7 @@
 
 use crate::grpc::Grpc;
 use crate::http;
+use crate::keys;
 use crate::protobuf::{self, Value, field, number_field, varint};
 use crate::session::{Session, Sink};
 use crate::tokens::{self, SECRET};
@@ -138,9 +139,12 @@ pub fn http() -> Box<dyn Session> {
     // Without the second header, an error has the status 200.
     let headers = format!("X-API-Key: {SECRET}\r\nX-Centrifugo-Error-Mode: transport\r\n");
     http::publisher(move |topic, payload, out| {
+        let key = keys::hex();
         let body = [
             br#"{"channel":""#,
             topic.as_bytes(),
+            br#"","idempotency_key":""#,
+            key.as_bytes(),
             br#"","data":""#,
             payload,
             br#""}"#,
@@ -181,6 +185,7 @@ impl Session for Batch {
         let (mut request, mut command) = (Vec::new(), Vec::new());
         field(&mut request, 1, topic.as_bytes());
         field(&mut request, 2, payload);
+        field(&mut request, 6, keys::uuid().as_bytes());
         field(&mut command, 4, &request);
         field(out, 1, &command);
     }

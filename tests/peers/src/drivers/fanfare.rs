@@ -1,8 +1,9 @@
-//! The fanfare driver: WebSocket, polls, and publishing on a gRPC stream. SSE and HTTP publishing
-//! use the generic sessions.
+//! The fanfare driver: WebSocket, polls, and publishing over HTTP and on a gRPC stream. SSE uses the
+//! generic session.
 
 use crate::grpc::Grpc;
 use crate::http;
+use crate::keys;
 use crate::protobuf::{self, Value, field, number_field};
 use crate::session::{Session, Sink};
 use crate::tokens;
@@ -46,7 +47,7 @@ impl Session for Items {
     }
 }
 
-const PUBLISH_PATH: &str = "/v1/publish?topic=";
+const TEXT_TYPE: &str = "text/plain; charset=utf-8";
 const PUBLISH_STREAM: &str = "/fanfare.v1.Publisher/PublishStream";
 
 fn bearer() -> String {
@@ -56,12 +57,29 @@ fn bearer() -> String {
     )
 }
 
+/// Sends the headers of a first attempt of `clients/go`, after these lines.
+fn worker(authorization: String) -> Box<dyn Session> {
+    http::publisher(move |topic, payload, out| {
+        let key = keys::hex();
+        let headers = format!(
+            "{authorization}User-Agent: fanfare-go\r\nContent-Type: {TEXT_TYPE}\r\n\
+             Idempotency-Age: 0\r\nIdempotency-Key: {key}\r\nAccept-Encoding: gzip\r\n"
+        );
+        http::post(
+            out,
+            &format!("/v1/publish?topic={topic}"),
+            &headers,
+            payload,
+        );
+    })
+}
+
 pub fn http() -> Box<dyn Session> {
-    http::publisher_at(PUBLISH_PATH, String::new())
+    worker(String::new())
 }
 
 pub fn http_with_token() -> Box<dyn Session> {
-    http::publisher_at(PUBLISH_PATH, format!("Authorization: {}\r\n", bearer()))
+    worker(format!("Authorization: {}\r\n", bearer()))
 }
 
 pub fn grpc() -> Box<dyn Session> {
@@ -108,7 +126,8 @@ impl Session for Drafts {
         self.draft.clear();
         field(&mut self.draft, 1, topic.as_bytes());
         field(&mut self.draft, 2, payload);
-        field(&mut self.draft, 3, b"text/plain; charset=utf-8"); // as for HTTP publishes
+        field(&mut self.draft, 3, TEXT_TYPE.as_bytes());
+        field(&mut self.draft, 6, keys::uuid().as_bytes());
         number_field(out, 1, self.published);
         field(out, 2, &self.draft);
     }

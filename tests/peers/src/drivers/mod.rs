@@ -8,7 +8,6 @@ mod nchan;
 mod raw;
 mod redis;
 
-use crate::http;
 use crate::session::Session;
 use crate::sse::Sse;
 use crate::user::Shared;
@@ -71,7 +70,7 @@ pub const PUBLISHERS: &[(&str, Publisher)] = &[
     ("centrifugo-http", centrifugo::http),
     ("centrifugo-grpc", || centrifugo::grpc(false)),
     ("centrifugo-grpc-parallel", || centrifugo::grpc(true)),
-    ("nchan", || http::publisher_at("/pub/", String::new())),
+    ("nchan", nchan::publisher),
     ("nats", || nats::publisher(Via::Tcp)),
     ("nats-js", || nats::publisher(Via::JetStream)),
     ("redis", redis::publisher),

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use memchr::memmem::find;
 
 use crate::http::number;
+use crate::keys;
 use crate::session::{Session, Sink};
 use crate::websocket::{BINARY, WebSocket};
 
@@ -32,7 +33,6 @@ pub fn publisher(via: Via) -> Box<dyn Session> {
     Box::new(Client::new(via))
 }
 
-const CONNECT: &[u8] = b"CONNECT {\"verbose\":false,\"pedantic\":false,\"lang\":\"bench\",\"version\":\"1\",\"protocol\":1}\r\n";
 /// The JetStream stream, made by the first publisher over the subjects `bench.>`.
 const STREAM: &str = r#"{"name":"BENCH","subjects":["bench.>"],"storage":"file","retention":"limits","max_msgs":1000000,"num_replicas":1}"#;
 
@@ -53,6 +53,15 @@ fn put(out: &mut Vec<u8>, subject: &str, reply: &str, payload: &[u8]) {
     out.extend_from_slice(b"\r\n");
 }
 
+/// Like [`put`], with the header by which JetStream drops repeats. Core NATS would ignore it.
+fn put_with_key(out: &mut Vec<u8>, subject: &str, reply: &str, payload: &[u8]) {
+    let headers = format!("NATS/1.0\r\nNats-Msg-Id: {}\r\n\r\n", keys::hex());
+    let (head, all) = (headers.len(), headers.len() + payload.len());
+    out.extend_from_slice(format!("HPUB {subject} {reply} {head} {all}\r\n{headers}").as_bytes());
+    out.extend_from_slice(payload);
+    out.extend_from_slice(b"\r\n");
+}
+
 impl Client {
     fn new(via: Via) -> Self {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
@@ -64,6 +73,15 @@ impl Client {
             inbox,
             last: Vec::new(),
         }
+    }
+
+    /// Only JetStream's publishers announce headers, so the server removes them for subscribers.
+    fn connect(&self, out: &mut Vec<u8>) {
+        let headers = self.jetstream && self.topic.is_none();
+        let options = format!(
+            r#"{{"verbose":false,"pedantic":false,"lang":"bench","version":"1","protocol":1,"headers":{headers}}}"#
+        );
+        out.extend_from_slice(format!("CONNECT {options}\r\n").as_bytes());
     }
 
     /// Asks JetStream to create what this session needs. The reply arrives on the inbox (sid 9).
@@ -143,7 +161,7 @@ impl Session for Client {
                 continue;
             }
             if line.starts_with(b"INFO") {
-                out.extend_from_slice(CONNECT);
+                self.connect(out);
                 if self.jetstream {
                     self.ask_jetstream(out);
                 } else if let Some(topic) = &self.topic {
@@ -164,7 +182,7 @@ impl Session for Client {
 
     fn publish(&mut self, topic: &str, payload: &[u8], out: &mut Vec<u8>) {
         if self.jetstream {
-            put(
+            put_with_key(
                 out,
                 &format!("bench.{topic}"),
                 &format!("{}.r", self.inbox),

@@ -4,6 +4,11 @@ use crate::http;
 use crate::session::{Session, Sink};
 use crate::websocket::{Frames, TEXT, WebSocket};
 
+/// Nchan has no idempotency keys.
+pub fn publisher() -> Box<dyn Session> {
+    http::publisher(|topic, payload, out| http::post(out, &format!("/pub/{topic}"), "", payload))
+}
+
 pub fn websocket(topic: &str) -> Box<dyn Session> {
     Box::new(WebSocket::new(&format!("/sub/{topic}"), "", TEXT, Frames))
 }

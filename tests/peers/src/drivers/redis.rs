@@ -1,4 +1,4 @@
-//! Publish/subscribe of Redis, over RESP2.
+//! Publish/subscribe of Redis, over RESP2. It has no idempotency keys.
 
 use crate::http::number;
 use crate::session::{Session, Sink};
