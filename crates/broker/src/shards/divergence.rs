@@ -224,7 +224,7 @@ pub(super) fn verify(shared: &Arc<Shared>, me: &ShardsRef) {
         loop {
             tokio::select! { biased;
                 () = shared.stop.cancelled() => return,
-                () = shared.deps.groups.clock.sleep(shared.deps.options.verify_interval) => {}
+                () = shared.deps.groups.clock.tick(shared.deps.options.verify_interval) => {}
             }
             let all = shared.directory.all();
             let is_next = |(shard, _): &&(ShardId, LocalReplica)| match after {
@@ -241,6 +241,9 @@ pub(super) fn verify(shared: &Arc<Shared>, me: &ShardsRef) {
                 .sample(from.as_ref(), VERIFY_CHUNK_BYTES);
             last = Some(*shard);
             after = sample.last().cloned();
+            if after.is_none() {
+                continue;
+            }
             // A single topic can take long to verify, so use a blocking thread.
             let store = &shared.deps.groups.store;
             let found = store

@@ -8,7 +8,8 @@ use crate::session::messages::Msg;
 /// The most sessions that end in each tenth of a second. The other nodes then get about 4,000 new
 /// sessions a second, which they can open beside their usual work.
 const MAX_MOVED_PER_SLOT: usize = 400;
-/// The outage is updated after this many slots, which is at least as often as the node reports its coverage.
+/// The outage is updated after this many slots, which is at least as often as the node reports
+/// its coverage.
 const SLOTS_PER_UPDATE: usize = SLOTS / 4;
 
 impl Sessions {
