@@ -13,7 +13,8 @@ from .processes import Results, Setup, record
 from .tables import markdown_row, warn_if_busy
 
 OLD, NEW = "old", "new"
-# The tool's warm-up still sends a message to every subscriber before it measures.
+# A new cluster of fanfare needs no pause once it has leaders. The tool's warm-up still sends a message to every
+# subscriber before it measures.
 SHORT_PAUSES = "--settle 200"
 
 
@@ -70,7 +71,7 @@ def measure(setup: Setup, old: str, names: list[str], pairs: int) -> Results:
         for group in groups:
             options = {name: f"{LOADS[name].options} {SHORT_PAUSES}" for name in group}
             for side, programs in reversed(sides) if pair % 2 else sides:
-                for name, outcome in cluster.measure(programs, FANFARE, options, pair):
+                for name, outcome in cluster.measure(programs, FANFARE, options, pair, settle=0):
                     record(results, (name, side), pair, outcome)
         print(f"peers: pair {pair + 1} of {pairs} took {time.monotonic() - began:.0f} s", file=sys.stderr, flush=True)
     return results

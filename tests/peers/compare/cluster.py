@@ -105,8 +105,8 @@ def groups() -> list[list[str]]:
     return found
 
 
-def measure(setup: Setup, column: str, scenarios: dict[str, str],
-            repetition: int) -> Iterator[tuple[str, Result | str]]:
+def measure(setup: Setup, column: str, scenarios: dict[str, str], repetition: int,
+            settle: float = SETTLE) -> Iterator[tuple[str, Result | str]]:
     """Runs the scenarios on one new cluster of the column, each with these further options for the tool.
 
     Yields the result of each, or why it failed."""
@@ -122,7 +122,7 @@ def measure(setup: Setup, column: str, scenarios: dict[str, str],
                     stack.close()
                     cluster = COLUMNS[column](stack, SCENARIOS[name].adapt(setup))
                     cluster.leaders()
-                    time.sleep(SETTLE)
+                    time.sleep(settle)
                 if name == IDLE:
                     result = idle(cluster, f"{SCENARIOS[name].arguments} {options}")
                 else:
