@@ -13,11 +13,13 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 const TIMEOUT: Duration = Duration::from_secs(120);
 const PAYLOAD: &[u8] = &[b'x'; 128];
 
+/// Returns a draft with a random idempotency key, because every library sends one.
 pub(super) fn small_draft(topic: String) -> pb::Draft {
     pb::Draft {
         topic,
         payload: PAYLOAD.into(),
         content_type: "text/plain".to_owned(),
+        key: format!("{:032x}", rand::random::<u128>()).into(),
         ..pb::Draft::default()
     }
 }
