@@ -6,8 +6,8 @@ use std::sync::{Arc, OnceLock};
 use fanfare_cluster::{Cluster, EdgeMember};
 use fanfare_core::id::NodeId;
 use fanfare_core::readiness::Reason;
-use fanfare_core::replica_lag::{Backlog, Lags};
-use parking_lot::Mutex;
+use fanfare_core::replica_lag::{Backlog, LagMeter, Lags};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::remarks::Remarks;
 
@@ -67,6 +67,7 @@ pub struct Health {
     /// Set instead of `cluster` on an edge node.
     edge_member: Arc<OnceLock<EdgeMember>>,
     remarks: Remarks,
+    lag_meter: Arc<Mutex<LagMeter>>,
 }
 
 impl Default for Health {
@@ -84,6 +85,7 @@ impl Default for Health {
             cluster: Arc::default(),
             edge_member: Arc::default(),
             remarks: Remarks::default(),
+            lag_meter: Arc::default(),
         }
     }
 }
@@ -135,6 +137,11 @@ impl Health {
     /// Sets or clears the reason why the running node cannot serve.
     pub(crate) fn set_problem(&self, problem: Option<Reason>) {
         self.state.lock().problem = problem;
+    }
+
+    /// Returns the meter of the replicas' lags, for a measurement by the latest heartbeats.
+    pub(crate) fn lag_meter(&self) -> MutexGuard<'_, LagMeter> {
+        self.lag_meter.lock()
     }
 
     /// Records the latest measurement of the replicas. `me` is this node.

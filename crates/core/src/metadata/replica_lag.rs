@@ -222,10 +222,13 @@ fn lack(
     }
     // A new leader assumes that a follower has nothing, so the follower's own report comes first.
     let is_far = own.applied < leader.applied && in_log > MAX_BYTES;
-    if own.applied >= due && !is_far {
+    let is_purged = |report: Report<'_>| report.applied < leader.replication.purged;
+    // An own report may only be older than the purge, so the leader has to confirm it.
+    let needs_copy = is_purged(own) && leader.of_follower(replica).is_some_and(is_purged);
+    if own.applied >= due && !is_far && !needs_copy {
         return None;
     }
-    Some(match own.applied < leader.replication.purged {
+    Some(match is_purged(own) {
         true => (in_log.max(leader.bytes.saturating_sub(own.bytes)), true),
         false => (in_log, false),
     })

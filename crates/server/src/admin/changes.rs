@@ -21,7 +21,7 @@ use fanfare_rpc::public::{Changed, ClusterChange, Fault};
 use super::metadata::MetadataAccess;
 use super::storage::{StorageAdmin, alive, leaders, reachable_within};
 use super::{no_cluster, propose_error, wait_for_version};
-use crate::conditions::{faults, name};
+use crate::conditions::{faults, measure_lags, name};
 use crate::gauges::replica_reports;
 use guards::ClusterState;
 
@@ -58,12 +58,16 @@ impl StorageAdmin {
             let view = self.handle.view().borrow().clone();
             let since = self.clock.now().saturating_sub(requested_at);
             let faults = faults(&self.handle, &view);
+            let reachable = reachable_within(&self.handle, since);
+            // The last readiness check may be older than the heartbeats that make a node reachable.
+            let (now, own) = (self.clock.now(), replica_reports(&self.broker));
+            let lags = measure_lags(&mut self.health.lag_meter(), now, &self.handle, &own, &view);
             let state = ClusterState {
                 view: &view,
-                alive: &with_faulty(reachable_within(&self.handle, since), &faults),
+                alive: &with_faulty(reachable, &faults),
                 suspected: &self.suspected(&view, &faults),
                 faults: &faults,
-                behind: &self.health.lags().unreliable(),
+                behind: &lags.unreliable(),
                 shards: &self.leaders(&view),
             };
             match check_change(state, &change) {

@@ -9,7 +9,7 @@ use fanfare_cluster::ClusterHandle;
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::outage::{Coverage, ServedElsewhere};
 use fanfare_core::readiness::{Other, Reach, Readiness, ReadinessInput, Reason};
-use fanfare_core::replica_lag::{LagMeter, Lags};
+use fanfare_core::replica_lag::Lags;
 use fanfare_core::view::View;
 use fanfare_edge::Edge;
 use fanfare_rpc::server;
@@ -29,7 +29,6 @@ pub(super) async fn follow(
     grpc: server::Health,
 ) {
     let election = shared.config.raft.election;
-    let mut meter = LagMeter::default();
     let report = |reach| {
         shared.reach.send_replace(reach);
     };
@@ -37,7 +36,7 @@ pub(super) async fn follow(
         &shared,
         election,
         &grpc,
-        || facts(&shared, &handle, &edge, &mut meter),
+        || facts(&shared, &handle, &edge),
         report,
     )
     .await;
@@ -88,12 +87,7 @@ pub(super) async fn check(
 }
 
 /// Gathers the input of a storage node, and tells its edge what can be served where.
-fn facts(
-    shared: &Shared,
-    handle: &ClusterHandle,
-    edge: &Edge,
-    meter: &mut LagMeter,
-) -> ReadinessInput {
+fn facts(shared: &Shared, handle: &ClusterHandle, edge: &Edge) -> ReadinessInput {
     let view = Arc::clone(&shared.views.borrow());
     let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
     let own = shared.replicas.borrow().clone();
@@ -107,7 +101,13 @@ fn facts(
     let unreached: Vec<NodeId> = unreached.map(|(node, _)| *node).collect();
     // The node with the lower ID may miss the metadata leader, which then stays ready in its place.
     let is_spared = matches!(unreached[..], [other] if me < other || handle.leader() == Some(me));
-    let lags = conditions::measure_lags(meter, shared.clock.now(), handle, &own, &view);
+    let lags = conditions::measure_lags(
+        &mut shared.health.lag_meter(),
+        shared.clock.now(),
+        handle,
+        &own,
+        &view,
+    );
     let ready = seen
         .iter()
         .filter(|(_, seen)| seen.is_heard && seen.heartbeat.reach.is_some());

@@ -113,6 +113,16 @@ fn many_missing_bytes_count_at_once() {
 }
 
 #[test]
+fn a_follower_that_needs_purged_entries_is_behind_however_new_they_are() {
+    let mut shard = Shard::at(&[3, 3, 3]);
+    assert_eq!(shard.measure(), Lags::default());
+    (shard.replica(1).0, shard.replica(1).1.purged) = (30, 29);
+    shard.behind = vec![(ReplicaId(2), 0), (ReplicaId(3), 27)];
+    // The report of replica 2 is only old.
+    assert_eq!(shard.measure().unreliable(), [ReplicaId(3)].into());
+}
+
+#[test]
 fn a_copy_counts_while_it_waits_and_shows_its_progress_while_it_runs() {
     let mut shard = Shard::at(&[30, 30, 3]);
     shard.replica(1).1.purged = 29;
