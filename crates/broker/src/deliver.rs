@@ -5,16 +5,18 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use fanfare_core::attach::{LinkId, SendQueue};
-use fanfare_core::coalescing::Coalescing;
 use fanfare_core::fair::{Pool, PrefixLimit, Tenants, Usage};
 use fanfare_core::id::{NodeId, ShardId};
-use fanfare_core::link::{Attach, AttachId, EdgeMessage, Ended, LeaderMessage};
+use fanfare_core::link::{Attach, AttachId, EdgeMessage, Ended, LeaderMessage, Live};
 use fanfare_core::name::TopicName;
-use fanfare_host::Clock;
-use fanfare_rpc::peer::as_one_operation;
+use fanfare_host::{Cancelled, Clock};
+use fanfare_rpc::batch::{Batches, MAX_BYTES, MAX_COUNT, gathered};
+use futures_util::task::AtomicWaker;
+use futures_util::{FutureExt as _, StreamExt as _, stream};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -23,17 +25,16 @@ use tokio_util::sync::CancellationToken;
 const MAX_ATTACHMENTS: u64 = 1 << 20;
 /// The per-link limit on requests in flight to shards, and on responses that the edge has not read.
 const MAX_REQUESTS: usize = 4_096;
-/// The maximum number of messages taken from the send queue at once.
-const MAX_BATCH: usize = 64;
 /// The interval between digests.
 const DIGEST_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The link to one edge. Topics put messages in its send queue, and a task sends them.
+/// The link to one edge. Topics put messages in its send queue, and whoever polls
+/// [`Self::outgoing`] takes them from there.
 pub(crate) struct DeliveryLink {
     pub(crate) id: LinkId,
     edge: NodeId,
     queue: Mutex<SendQueue>,
-    wake_writer: Notify,
+    writer: AtomicWaker,
     drained: Notify,
     closed: CancellationToken,
     /// The link's attachments, as of the edge's last message.
@@ -82,7 +83,7 @@ impl DeliveryLink {
             id,
             edge,
             queue: Mutex::new(SendQueue::default()),
-            wake_writer: Notify::new(),
+            writer: AtomicWaker::new(),
             drained: Notify::new(),
             closed,
             usage: Mutex::new(Attachments::default().usage()),
@@ -92,7 +93,7 @@ impl DeliveryLink {
     /// Modifies the send queue, then wakes the writer.
     pub(crate) fn put<R>(&self, put: impl FnOnce(&mut SendQueue) -> R) -> R {
         let result = put(&mut self.queue.lock());
-        self.wake_writer.notify_one();
+        self.writer.wake();
         result
     }
 
@@ -208,89 +209,66 @@ impl DeliveryLink {
         }
     }
 
-    /// Sends queued messages, and a digest of each shard every second, until the edge disconnects.
-    pub(crate) async fn write(
-        self: Arc<Self>,
-        to_edge: mpsc::Sender<LeaderMessage>,
-        clock: Arc<dyn Clock>,
-    ) {
-        let mut digest_at = clock.now() + DIGEST_INTERVAL;
-        let mut digest_timer = clock.sleep_until(digest_at);
-        let mut coalescing = Coalescing::default();
-        loop {
-            let now = clock.now();
-            let (are_digests, messages) = self.take(now >= digest_at);
-            if are_digests {
-                digest_at = now + DIGEST_INTERVAL;
-                digest_timer = clock.sleep_until(digest_at);
-            } else {
-                coalescing.record(messages.len());
+    /// Returns the queued messages, and a digest of each shard every second. Once the link has closed,
+    /// they end after those that are still queued, so that the edge gets its redirects. Dropping
+    /// them closes the link.
+    pub(crate) fn outgoing(self: Arc<Self>, clock: Arc<dyn Clock>) -> Batches<LeaderMessage> {
+        let (mut closed, guard) = (
+            Cancelled::new(&self.closed),
+            self.closed.clone().drop_guard(),
+        );
+        let (mut digest_timer, mut are_digests_due) = (clock.tick(DIGEST_INTERVAL), false);
+        let next = move |cx: &mut Context<'_>| {
+            let _closes_link = &guard;
+            // This is read first, because the last messages are queued before the link closes.
+            let is_closed = closed.poll_unpin(cx).is_ready();
+            while digest_timer.poll_unpin(cx).is_ready() {
+                (digest_timer, are_digests_due) = (clock.tick(DIGEST_INTERVAL), true);
             }
-            self.drained.notify_one();
-            if messages.is_empty() {
-                tokio::select! { biased;
-                    () = self.closed.cancelled() => return self.flush(&to_edge),
-                    () = to_edge.closed() => break,
-                    () = self.wake_writer.notified() => {}
-                    // The timer is replaced, because a finished future must not be polled again.
-                    () = &mut digest_timer => digest_timer = clock.sleep_until(digest_at),
-                }
-                if coalescing.should_wait() {
-                    // Tokio runs a woken task next. Without this, each message would pass through
-                    // the link and the relay alone, although other publishers are ready.
-                    tokio::task::yield_now().await;
-                }
+            let mut queue = self.queue.lock();
+            let messages = take(&mut queue, &mut are_digests_due);
+            if !messages.is_empty() {
+                self.drained.notify_one();
+                return Poll::Ready(Some(messages));
             }
-            if !as_one_operation(self.send(&to_edge, messages)).await {
-                break;
+            if is_closed {
+                return Poll::Ready(None);
             }
-        }
-        self.closed.cancel();
+            self.writer.register(cx.waker());
+            Poll::Pending
+        };
+        gathered(stream::poll_fn(next).boxed())
     }
+}
 
-    /// Returns false if the link closes before all the messages are sent.
-    async fn send(
-        &self,
-        to_edge: &mpsc::Sender<LeaderMessage>,
-        messages: Vec<LeaderMessage>,
-    ) -> bool {
-        for message in messages {
-            let is_sent = tokio::select! { biased;
-                // Try the send first, so that closing does not lose a message already taken from
-                // the send queue.
-                sent = to_edge.send(message) => sent.is_ok(),
-                () = self.closed.cancelled() => false,
-            };
-            if !is_sent {
-                return false;
-            }
-        }
-        true
+/// Takes the next batch from a send queue.
+///
+/// Digests overtake runs, so that load cannot starve them. They never overtake responses, because
+/// they count the attachments that the edge knows about.
+fn take(queue: &mut SendQueue, are_digests_due: &mut bool) -> Vec<LeaderMessage> {
+    let (mut messages, mut bytes) = (Vec::new(), 0);
+    if *are_digests_due && queue.responses_waiting() == 0 {
+        *are_digests_due = false;
+        messages.extend(queue.digests());
     }
-
-    /// Sends as much as fits in the channel before the link closes, so that the edge gets its
-    /// redirects.
-    fn flush(&self, to_edge: &mpsc::Sender<LeaderMessage>) {
-        // The closure keeps the send queue unlocked while a message is sent.
-        let next = || self.queue.lock().next_message();
-        while let Some(message) = next() {
-            if to_edge.try_send(message).is_err() {
-                return;
-            }
-        }
+    while messages.len() < MAX_COUNT
+        && bytes < MAX_BYTES
+        && let Some(message) = queue.next_message()
+    {
+        bytes += cost(&message);
+        messages.push(message);
     }
+    messages
+}
 
-    /// Returns whether the next messages are digests, and the messages.
-    ///
-    /// Digests overtake runs, so that load cannot starve them. They never overtake responses,
-    /// because they count the attachments that the edge knows about.
-    fn take(&self, digests_due: bool) -> (bool, Vec<LeaderMessage>) {
-        let mut queue = self.queue.lock();
-        if digests_due && queue.responses_waiting() == 0 {
-            return (true, queue.digests().collect());
-        }
-        let next = std::iter::from_fn(|| queue.next_message());
-        (false, next.take(MAX_BATCH).collect())
+fn cost(message: &LeaderMessage) -> u64 {
+    match message {
+        LeaderMessage::Run(_, run, _) => run.cost(),
+        LeaderMessage::Attached(attached) => match &attached.live {
+            Live::Yes(run) => run.cost(),
+            Live::No => 0,
+        },
+        LeaderMessage::Ended(..) | LeaderMessage::Digest { .. } => 0,
     }
 }
 

@@ -4,10 +4,9 @@
 //! intervenes. B19 makes a new leader trust the member lists of its predecessor.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use fanfare_consensus::{Group, LogPosition};
-use fanfare_core::id::{ShardId, Term};
+use fanfare_consensus::LogPosition;
+use fanfare_core::id::ShardId;
 use fanfare_core::injected::bug;
 use fanfare_core::name::TopicName;
 use fanfare_core::presence::MemberId;
@@ -16,22 +15,21 @@ use fanfare_core::rule::Class;
 use fanfare_core::shard::{Command, DraftOutcome, Entry, Outcome};
 use parking_lot::Mutex;
 
-use crate::machine::ShardMachine;
-use crate::replica::Replica;
+use crate::leadership::Leadership;
 
 /// A key that was first sent this long ago may already have been recorded.
 const MAX_NEW_KEY_AGE_MS: u64 = 500;
 
-/// Predicts the result of a batch, if it contains only new drafts for existing topics.
-pub(crate) fn predict(
-    replica: &Replica,
-    term: Term,
-    entry: &Entry,
-) -> Option<(LogPosition, Outcome)> {
+/// Predicts the result of a batch, if it contains only new drafts for existing topics, and all earlier
+/// entries are applied.
+pub(crate) fn predict(lead: &Leadership, entry: &Entry) -> Option<(LogPosition, Outcome)> {
     let Command::Place(batch) = &entry.command else {
         return None;
     };
-    let shard = replica.read();
+    let (shard, term) = (lead.replica.read(), lead.term);
+    if lead.group.last_entry()?.index != shard.applied().index {
+        return None;
+    }
     let mut heads = BTreeMap::new();
     let outcomes = batch.drafts.iter().map(|draft| {
         let durable = shard.class_of(&draft.topic) == Class::Durable;
@@ -47,21 +45,6 @@ pub(crate) fn predict(
     let outcomes = outcomes.collect::<Option<Vec<_>>>()?;
     let index = shard.applied().index;
     Some((LogPosition { term, index }, Outcome::Placed(outcomes)))
-}
-
-/// Submits the batch, acknowledges it, and waits until it is applied, which the next prediction
-/// relies on.
-pub(crate) async fn place(
-    group: &Group<ShardMachine>,
-    term: Term,
-    entry: Entry,
-    within: Duration,
-    ack: impl FnOnce(),
-) {
-    if let Ok(proposal) = group.submit(term, entry).await {
-        ack();
-        drop(proposal.outcome(within).await);
-    }
 }
 
 /// B19: the members reported to the leaders of each shard. A static works because all nodes of a

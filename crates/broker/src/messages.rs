@@ -1,9 +1,8 @@
 //! The messages that a shard's leader actor receives.
 
-use fanfare_consensus::{HandOverError, LogPosition, ProposeError};
+use fanfare_consensus::{HandOverError, ProposeError};
 use fanfare_core::attach::LinkId;
 use fanfare_core::id::ReplicaId;
-use fanfare_core::leader::BatchId;
 use fanfare_core::link::AttachId;
 use fanfare_core::name::TopicName;
 use fanfare_core::remnant::Remnant;
@@ -17,8 +16,6 @@ use crate::rounds::Turn;
 
 pub(crate) type ShardRef = ActorRef<Msg>;
 
-pub(crate) type BatchResult = Result<(LogPosition, Outcome), ProposeError>;
-
 pub(crate) enum Msg {
     Ask(Pending),
     /// Drafts that have arrived together, in order.
@@ -27,8 +24,8 @@ pub(crate) enum Msg {
     Returned(Box<Work>),
     /// The turn that the actor has asked for, in which it proposes its batches.
     Turn(Turn),
-    /// The result of a batch.
-    Settled(BatchId, BatchResult),
+    /// A batch may have its result.
+    Settled,
     Detach(LinkId, Vec<(TopicName, AttachId)>),
     /// Applied entries have affected watched topics.
     Changes,

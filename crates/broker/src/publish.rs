@@ -1,11 +1,12 @@
 //! The leader's end of a publish link.
 //!
-//! It reads drafts under a permit limit, writes their verdicts, and tracks which runs of each
-//! stream and shard a `Reroute` has closed. The shard's actor decides the outcome of each draft.
+//! It reads drafts up to a limit, returns their verdicts, and tracks which runs of each stream and
+//! shard a `Reroute` has closed. The shard's actor decides the outcome of each draft. The link has no
+//! task: whoever polls the verdicts also reads the drafts.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::iter;
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use fanfare_core::code::Code;
@@ -16,16 +17,17 @@ use fanfare_core::link::{PublishReply, PublishRequest, Redirect, Verdict};
 use fanfare_core::message::Ack;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
-use fanfare_rpc::peer::{PUBLISH_QUEUE, as_one_operation};
+use fanfare_rpc::batch::{Batches, MAX_COUNT};
+use futures_util::stream::{self, StreamExt as _};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
-use tokio_util::sync::CancellationToken;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::coop::poll_proceed;
 
 use crate::metrics::Metrics;
 use crate::quotas::Charge;
 
 /// The maximum number of unanswered requests per link. At the limit, the link stops reading.
-const MAX_IN_FLIGHT: u32 = 8_192;
+const MAX_IN_FLIGHT: usize = 8_192;
 
 /// The closed runs of one link.
 #[derive(Debug, Default)]
@@ -38,7 +40,7 @@ struct ClosedRuns {
 
 impl ClosedRuns {
     /// Far more than can be in flight, so that no request of an evicted run is still pending.
-    const MAX_ROWS: usize = 8 * MAX_IN_FLIGHT as usize;
+    const MAX_ROWS: usize = 8 * MAX_IN_FLIGHT;
 
     fn is_closed(&self, shard: ShardId, stream: u64, run: u32) -> bool {
         self.rows
@@ -67,86 +69,105 @@ type OrderKey = (u64, u32, TopicName);
 /// One publish link, with the responses waiting to be sent to the edge.
 pub(crate) struct PublishLink {
     responses: Mutex<Responses>,
-    wake_writer: Notify,
     runs: Mutex<ClosedRuns>,
     /// The topics, per stream, whose later drafts are blocked behind a refused one.
     holds: Mutex<Holds<OrderKey>>,
-    /// Cancelled when the edge stops reading responses.
-    pub(crate) gone: CancellationToken,
     metrics: Arc<Metrics>,
 }
 
 #[derive(Default)]
 struct Responses {
-    queue: VecDeque<(PublishReply, OwnedSemaphorePermit)>,
+    queue: VecDeque<PublishReply>,
     /// The number of tickets that have not been answered yet.
     open: usize,
-    /// Set once no more requests can arrive.
-    closed: bool,
+    /// The task that waits for verdicts.
+    reader: Option<Waker>,
+}
+
+/// Counts a link as open until it is dropped.
+struct OpenLink(Arc<PublishLink>);
+
+impl Drop for OpenLink {
+    fn drop(&mut self) {
+        self.0.metrics.publish_links.dec();
+    }
 }
 
 impl PublishLink {
     pub(crate) fn new(metrics: Arc<Metrics>) -> Self {
         Self {
             responses: Mutex::default(),
-            wake_writer: Notify::new(),
             runs: Mutex::default(),
             // A hold is needed only until the edge receives the refusal, so the in-flight limit
             // bounds their number.
-            holds: Mutex::new(Holds::new(2 * MAX_IN_FLIGHT as usize)),
-            gone: CancellationToken::new(),
+            holds: Mutex::new(Holds::new(2 * MAX_IN_FLIGHT)),
             metrics,
         }
     }
 
-    /// Reads requests until the edge disconnects. Those that are queued together for one shard go to
-    /// `take` in one call, each with its ticket.
-    pub(crate) async fn read(
+    /// Returns the verdicts for `drafts`, which end once those have ended and are all answered. The
+    /// requests of a batch that belong to one shard go to `take` in one call, each with its ticket.
+    pub(crate) fn serve(
+        self,
+        drafts: Batches<PublishRequest>,
+        now: impl Fn() -> Duration + Send + 'static,
+        take: impl Fn(ShardId, Vec<Work>) + Send + 'static,
+    ) -> Batches<PublishReply> {
+        self.metrics.publish_links.inc();
+        let (link, mut drafts) = (OpenLink(Arc::new(self)), drafts.fuse());
+        let next = move |cx: &mut Context<'_>| {
+            let OpenLink(link) = &link;
+            loop {
+                let mut responses = link.responses.lock();
+                if !responses.queue.is_empty() {
+                    let count = responses.queue.len().min(MAX_COUNT);
+                    return Poll::Ready(Some(responses.queue.drain(..count).collect()));
+                }
+                let open = responses.open;
+                if drafts.is_done() && open == 0 {
+                    return Poll::Ready(None);
+                }
+                responses.reader = Some(cx.waker().clone());
+                drop(responses);
+                if drafts.is_done() || open >= MAX_IN_FLIGHT {
+                    return Poll::Pending;
+                }
+                // A batch counts as one operation of the task, however many drafts it has.
+                let budget = ready!(poll_proceed(cx));
+                if let Some(requests) = ready!(drafts.poll_next_unpin(cx)) {
+                    budget.made_progress();
+                    link.accept_all(requests, now(), &take);
+                }
+            }
+        };
+        stream::poll_fn(next).boxed()
+    }
+
+    fn accept_all(
         self: &Arc<Self>,
-        mut drafts: mpsc::Receiver<PublishRequest>,
-        now: impl Fn() -> Duration + Send,
-        take: impl Fn(ShardId, Vec<Work>) + Send,
+        requests: Vec<PublishRequest>,
+        now: Duration,
+        take: impl Fn(ShardId, Vec<Work>),
     ) {
-        let slots = Arc::new(Semaphore::new(MAX_IN_FLIGHT as usize));
-        let mut requests = Vec::new();
-        loop {
-            // Only a lone request may have to wait for its slot, so no accepted one is delayed.
-            let room = slots.available_permits().clamp(1, PUBLISH_QUEUE);
-            if drafts.recv_many(&mut requests, room).await == 0 {
-                return;
-            }
-            let mut groups: BTreeMap<ShardId, Vec<Work>> = BTreeMap::new();
-            let taken = Arc::clone(&slots).acquire_many_owned(requests.len() as u32);
-            let Ok(mut taken) = taken.await else { return };
-            let arrived = now();
-            for (request, slot) in requests.drain(..).zip(iter::from_fn(|| taken.split(1))) {
-                self.metrics.drafts.inc();
-                let group = groups.entry(request.shard).or_default();
-                group.push(self.accept(request, slot, arrived));
-            }
-            for (shard, works) in groups {
-                take(shard, works);
-            }
+        self.metrics.drafts.add(requests.len() as u64);
+        let mut groups: BTreeMap<ShardId, Vec<Work>> = BTreeMap::new();
+        for request in requests {
+            groups
+                .entry(request.shard)
+                .or_default()
+                .push(self.accept(request, now));
+        }
+        for (shard, works) in groups {
+            take(shard, works);
         }
     }
 
-    /// Marks the end of the requests. The link closes once all of them are answered.
-    pub(crate) fn close(&self) {
-        self.responses.lock().closed = true;
-        self.wake_writer.notify_one();
-    }
-
-    fn accept(
-        self: &Arc<Self>,
-        request: PublishRequest,
-        slot: OwnedSemaphorePermit,
-        now: Duration,
-    ) -> Work {
+    /// Gives a request its ticket.
+    pub(crate) fn accept(self: &Arc<Self>, request: PublishRequest, now: Duration) -> Work {
         self.responses.lock().open += 1;
         let draft = request.draft;
         let open = PendingRequest {
             link: Arc::clone(self),
-            slot,
             seq: request.seq,
             order_key: (request.stream, request.run, draft.topic.clone()),
             shard: request.shard,
@@ -170,40 +191,6 @@ impl PublishLink {
             deadline: now + Duration::from_millis(u64::from(request.timeout_ms)),
         }
     }
-
-    /// Accepts a request without running the read loop.
-    #[cfg(test)]
-    pub(crate) fn work(self: &Arc<Self>, request: PublishRequest, now: Duration) -> Work {
-        let slots = Arc::new(Semaphore::new(1));
-        let slot = slots.try_acquire_owned().expect("a slot of its own");
-        self.accept(request, slot, now)
-    }
-
-    /// Writes responses until the link is closed and all requests are answered, or the edge
-    /// disconnects.
-    pub(crate) async fn write(self: Arc<Self>, verdicts: mpsc::Sender<PublishReply>) {
-        let mut batch = VecDeque::new();
-        loop {
-            let done = {
-                let mut responses = self.responses.lock();
-                std::mem::swap(&mut batch, &mut responses.queue);
-                responses.closed && responses.open == 0
-            };
-            let sending = async {
-                while let Some((response, _slot)) = batch.pop_front() {
-                    verdicts.send(response).await.ok()?;
-                }
-                Some(())
-            };
-            if as_one_operation(sending).await.is_none() {
-                return self.gone.cancel();
-            }
-            if done {
-                return;
-            }
-            self.wake_writer.notified().await;
-        }
-    }
 }
 
 /// A draft and the ticket for its response.
@@ -224,7 +211,6 @@ pub(crate) struct Ticket {
 
 struct PendingRequest {
     link: Arc<PublishLink>,
-    slot: OwnedSemaphorePermit,
     seq: u64,
     order_key: OrderKey,
     shard: ShardId,
@@ -276,11 +262,10 @@ impl Ticket {
         }
         let mut responses = link.responses.lock();
         responses.open -= 1;
-        responses
-            .queue
-            .push_back((PublishReply { seq, verdict }, open.slot));
+        responses.queue.push_back(PublishReply { seq, verdict });
+        let reader = responses.reader.take();
         drop(responses);
-        link.wake_writer.notify_one();
+        reader.into_iter().for_each(Waker::wake);
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use fanfare_core::coalescing::Coalescing;
 use fanfare_core::leader::{Next, RoundId, Scheduler};
 use fanfare_host::Clock;
 use parking_lot::Mutex;
@@ -33,26 +32,35 @@ impl Rounds {
         }
     }
 
-    /// Asks for a turn in the next round, which is passed to `grant`.
-    pub(crate) fn request(&self, grant: impl FnOnce(Turn) + Send + 'static) {
-        if self.scheduler.lock().request(Box::new(grant)) {
+    /// Returns a turn if a round may start at once. Otherwise the turn is passed to `grant` later.
+    pub(crate) fn request(
+        self: &Arc<Self>,
+        grant: impl FnOnce(Turn) + Send + 'static,
+    ) -> Option<Turn> {
+        let (now, is_cpu_busy) = (self.clock.now(), self.clock.is_cpu_busy());
+        let mut scheduler = self.scheduler.lock();
+        if let Some(round) = scheduler.start_at_once(now, is_cpu_busy) {
+            let rounds = Arc::clone(self);
+            return Some(Turn { rounds, round });
+        }
+        if scheduler.request(Box::new(grant)) {
             self.changed.notify_one();
         }
+        None
     }
 
-    /// Starts the rounds. This never returns.
+    /// Starts the rounds that have had to wait. This never returns.
     pub(crate) async fn run(self: Arc<Self>) {
         let clock = &self.clock;
-        let mut coalescing = Coalescing::default();
         loop {
-            if coalescing.should_wait() {
+            let is_cpu_busy = clock.is_cpu_busy();
+            if self.scheduler.lock().should_gather(is_cpu_busy) {
                 // The drafts that the node has already received get to their shards first.
                 tokio::task::yield_now().await;
             }
-            let next = self.scheduler.lock().next(clock.now());
+            let next = self.scheduler.lock().next(clock.now(), is_cpu_busy);
             match next {
                 Next::Round(round, grants) => {
-                    coalescing.record(grants.len());
                     for grant in grants {
                         let rounds = Arc::clone(&self);
                         grant(Turn { rounds, round });

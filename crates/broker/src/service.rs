@@ -37,9 +37,11 @@ use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::shard::{Command, Entry, Outcome, Reading, RuleReport, Shard, Unreadable};
 use fanfare_core::state::{State, StateRequest};
 use fanfare_core::usage::{UsageRequest, UsageStep};
-use fanfare_host::cpu_delay;
-use fanfare_rpc::peer::{PUBLISH_QUEUE, Peer, Read, Replies};
+use fanfare_host::{Cancelled, cpu_delay};
+use fanfare_rpc::batch::Batches;
+use fanfare_rpc::peer::{Peer, Read, Replies};
 use fanfare_rpc::topics::{Deletion, Preview, TopicCommand, TopicRow};
+use futures_util::StreamExt as _;
 use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::{mpsc, oneshot};
 
@@ -58,8 +60,6 @@ use crate::shared::Shared;
 use pages::page;
 use resume::resume_in_time;
 
-/// The capacity of a link's response channel, in addition to the link's own buffer.
-const LINK_CHANNEL_CAPACITY: usize = 256;
 /// The timeout for a change to a topic.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for a read of an ephemeral topic, which may first have to reserve epochs.
@@ -81,36 +81,26 @@ impl Service {
 }
 
 impl Peer for Service {
-    fn publish(&self, drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishReply> {
-        let (verdicts, responses) = mpsc::channel(PUBLISH_QUEUE);
-        let shared = Arc::clone(&self.shared);
-        let link = Arc::new(PublishLink::new(Arc::clone(&shared.deps.metrics)));
-        let (reading, read, written) = (Arc::clone(&link), Arc::clone(&link), Arc::clone(&link));
-        let tasks = self.shared.deps.tasks().without_panic_handler();
-        let reading = async move {
-            let _open = GaugeGuard::new(&shared.deps.metrics.publish_links, 1);
-            let read = reading.read(
-                drafts,
-                || shared.deps.now(),
-                |shard, works| shared.directory.publish(shard, works),
-            );
-            tokio::select! { biased;
-                () = shared.stop.cancelled() => {}
-                () = reading.gone.cancelled() => {}
-                () = read => {}
-            }
-        };
-        tasks.spawn_with_callback(reading, move |_| read.close());
-        tasks.spawn_with_callback(link.write(verdicts), move |_| written.gone.cancel());
-        responses
+    fn publish(&self, drafts: Batches<PublishRequest>) -> Batches<PublishReply> {
+        let Shared {
+            deps,
+            directory,
+            stop,
+            ..
+        } = &*self.shared;
+        let (clock, directory) = (Arc::clone(&deps.groups.clock), Arc::clone(directory));
+        PublishLink::new(Arc::clone(&deps.metrics)).serve(
+            drafts.take_until(Cancelled::new(stop)).boxed(),
+            move || clock.now(),
+            move |shard, works| directory.publish(shard, works),
+        )
     }
 
     fn deliver(
         &self,
         edge: NodeId,
         messages: mpsc::Receiver<EdgeMessage>,
-    ) -> mpsc::Receiver<LeaderMessage> {
-        let (to_edge, from_leader) = mpsc::channel(LINK_CHANNEL_CAPACITY);
+    ) -> Batches<LeaderMessage> {
         let id = LinkId(self.links.fetch_add(1, Ordering::Relaxed));
         let link = Arc::new(DeliveryLink::new(id, edge, self.shared.links.child_token()));
         self.shared.delivery_links.add(&link);
@@ -122,9 +112,7 @@ impl Peer for Service {
             let tenants = || shared.quotas.tenants();
             reading.read(messages, shards, tenants).await;
         });
-        let clock = Arc::clone(&self.shared.deps.groups.clock);
-        self.shared.deps.tasks().spawn(link.write(to_edge, clock));
-        from_leader
+        link.outgoing(Arc::clone(&self.shared.deps.groups.clock))
     }
 
     fn presence(

@@ -1,7 +1,7 @@
 //! The actor for one leadership of a shard.
 //!
-//! `core::leader::Drafts` decides what happens to drafts, and this actor proposes and answers them.
-//! Attachments are handled in `active_topics`, the leader's own proposals in `maintenance`, drafts
+//! `core::leader::Drafts` decides what happens to drafts, and this actor answers them. It proposes
+//! them in `proposing`. Attachments are handled in `active_topics`, the leader's own proposals in `maintenance`, drafts
 //! that wait for room in `holding`, and leadership transfer in `handover`.
 
 mod active_topics;
@@ -14,25 +14,24 @@ use std::sync::Arc;
 
 use fanfare_consensus::ProposeError;
 use fanfare_core::leader::accounting::charge_draft;
-use fanfare_core::leader::{BatchEnd, Decision, Drafts, Handover, Response, Ticket as _, refusals};
+use fanfare_core::leader::{Decision, Drafts, Handover, Response, Ticket as _, refusals};
 use fanfare_core::link::Verdict;
 use fanfare_core::name::TopicName;
 use fanfare_core::receipt::Refusal;
 use fanfare_core::shard::Outcome;
 use fanfare_host::Tasks;
 use ractor::{Actor, ActorProcessingErr, SupervisionEvent};
-use tokio::sync::mpsc;
 
 use crate::leadership::Leadership;
-use crate::messages::{BatchResult, Msg, ShardRef};
+use crate::messages::{Msg, ShardRef};
 use crate::pending::Pending;
 use crate::publish::{Ticket, Work};
 use crate::replica::{NamedValue, named};
-use crate::rounds::{Rounds, Turn};
+use crate::rounds::Rounds;
 use crate::watched::WatchedTopics;
 use active_topics::ActiveTopics;
 use maintenance::Maintenance;
-use proposing::{ReadyBatch, propose_in_order};
+use proposing::Proposals;
 
 /// Returns a spawner for tasks that the actor depends on. If one panics, the actor fails and is
 /// restarted.
@@ -45,10 +44,8 @@ pub(crate) struct State {
     lead: Arc<Leadership>,
     tasks: Tasks,
     drafts: Drafts<Ticket>,
-    proposer: mpsc::Sender<ReadyBatch>,
+    proposals: Proposals,
     rounds: Arc<Rounds>,
-    /// Whether the actor has asked for a turn and not received it yet.
-    awaits_turn: bool,
     /// Whether a timer is running for the held drafts.
     awaits_retry: bool,
     topics: ActiveTopics,
@@ -80,13 +77,6 @@ impl Actor for ShardActor {
         let wake = move || drop(wake.cast(Msg::Changes));
         let watched = Arc::new(WatchedTopics::new(lead.term, Box::new(wake)));
         lead.replica.watch(Some(Arc::clone(&watched)));
-        let (proposer, batches) = mpsc::channel(4);
-        tasks.spawn(propose_in_order(
-            Arc::clone(&lead),
-            batches,
-            me.clone(),
-            tasks.clone(),
-        ));
         tasks.spawn(Arc::clone(&lead).run_presence_timers());
         tasks.spawn(Arc::clone(&lead).run_announcements());
         tasks.spawn(Arc::clone(&lead).run_pools());
@@ -97,9 +87,8 @@ impl Actor for ShardActor {
             topics: ActiveTopics::new(Arc::clone(&lead), watched, tasks.clone()),
             lead,
             tasks,
-            proposer,
+            proposals: Proposals::new(me.clone()),
             rounds,
-            awaits_turn: false,
             awaits_retry: false,
             maintenance: Maintenance::default(),
             returned: Vec::new(),
@@ -108,6 +97,7 @@ impl Actor for ShardActor {
         };
         state.readmit(&me).await;
         state.maintain(&me);
+        state.request_turn(&me).await;
         Ok(state)
     }
 
@@ -130,9 +120,9 @@ impl Actor for ShardActor {
             Msg::Ask(request) => state.on_request(request, &me).await,
             Msg::Drafts(works) => state.on_drafts(works, &me).await,
             Msg::Returned(work) => state.on_returned(*work, &me).await,
-            Msg::Turn(turn) => state.propose(turn),
-            Msg::Settled(id, result) => {
-                state.drafts.record_end(id, to_batch_end(result));
+            Msg::Turn(turn) => state.propose(turn).await,
+            Msg::Settled => {
+                state.on_signal();
                 state.on_settled(&me).await;
             }
             Msg::Detach(link, gone) => state.on_detach(link, gone),
@@ -153,6 +143,9 @@ impl Actor for ShardActor {
         }
         if (state.topics.wants_epochs() || state.drafts.awaits_rules()) && !state.closing {
             state.maintain(&me);
+        }
+        if !state.closing {
+            state.request_turn(&me).await;
         }
         state.schedule_retry(&me);
         *state.lead.backlog_since.lock() = state.drafts.backlog_since();
@@ -242,13 +235,10 @@ impl State {
                     continue;
                 }
             };
-            match decision {
-                Some(decision) => {
-                    self.execute(decision, me).await;
-                    // The conditions may have changed during the await.
-                    conditions = None;
-                }
-                None => self.request_turn(me),
+            if let Some(decision) = decision {
+                self.execute(decision, me).await;
+                // The conditions may have changed during the await.
+                conditions = None;
             }
         }
     }
@@ -289,41 +279,6 @@ impl State {
         }
     }
 
-    fn request_turn(&mut self, me: &ShardRef) {
-        if !self.awaits_turn && self.drafts.may_propose() {
-            self.awaits_turn = true;
-            let me = me.clone();
-            // A stopped actor drops the turn.
-            self.rounds
-                .request(move |turn| drop(me.cast(Msg::Turn(turn))));
-        }
-    }
-
-    /// Proposes all batches that are ready. The turn lasts until the first has ended.
-    fn propose(&mut self, turn: Turn) {
-        self.awaits_turn = false;
-        let mut turn = Some(turn);
-        let (now, wall) = (self.lead.clock.now(), self.lead.clock.wall_ms());
-        let mut refused = Vec::new();
-        while let Some(next) = self.drafts.next_batch(now, wall, &mut refused) {
-            let (id, drafts) = (next.id, next.batch.drafts.len());
-            let metrics = &self.lead.deps.metrics;
-            metrics.batches.inc();
-            metrics.batched_drafts.add(drafts as u64);
-            let batch = ReadyBatch {
-                next,
-                running_ms: self.lead.running_ms(),
-                turn: turn.take(),
-            };
-            if self.proposer.try_send(batch).is_err() {
-                // The proposer ends with the node's tasks. A batch that it never received is not in
-                // the log.
-                self.drafts.record_end(id, BatchEnd::NotLeader);
-            }
-        }
-        self.respond(refused);
-    }
-
     async fn on_settled(&mut self, me: &ShardRef) {
         while let Some(responses) = self.drafts.next_responses(&self.lead.standing()) {
             // Sample the latency of the first acknowledged draft of each batch.
@@ -343,7 +298,6 @@ impl State {
             }
         }
         self.release_held(me).await;
-        self.request_turn(me);
         self.advance_handover(me);
     }
 
@@ -359,7 +313,6 @@ impl State {
         self.readmit(me).await;
         self.maintenance.on_tick();
         self.maintain(me);
-        self.request_turn(me);
     }
 
     async fn on_maintenance_done(&mut self, done: Result<Outcome, ProposeError>, me: &ShardRef) {
@@ -397,7 +350,7 @@ impl State {
             }
             Msg::Returned(work) => Pending::Publish(work),
             Msg::Turn(_)
-            | Msg::Settled(..)
+            | Msg::Settled
             | Msg::Detach(..)
             | Msg::Changes
             | Msg::Tick
@@ -415,6 +368,7 @@ impl State {
     fn step_down(&mut self) {
         self.closing = true;
         self.lead.over.cancel();
+        self.proposals.abandon();
         let redirect = self.lead.redirect();
         let returned = std::mem::take(&mut self.returned);
         let responses = self.drafts.abandon(returned, redirect);
@@ -430,14 +384,4 @@ fn topic_of(work: &Work) -> &TopicName {
 
 fn value_of(work: &Work) -> Option<NamedValue> {
     work.draft.changed_value().map(named)
-}
-
-/// Converts the group's result into the outcome of a batch.
-fn to_batch_end(result: BatchResult) -> BatchEnd {
-    match result {
-        Ok((at, outcome)) => BatchEnd::Applied(at.term, outcome),
-        Err(ProposeError::Unknown) => BatchEnd::Unknown,
-        Err(ProposeError::NoQuorum) => BatchEnd::NoQuorum,
-        Err(ProposeError::NotLeader { .. } | ProposeError::Stopped) => BatchEnd::NotLeader,
-    }
 }

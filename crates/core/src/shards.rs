@@ -22,6 +22,7 @@ pub mod link;
 pub mod load;
 pub mod membership;
 pub mod outbox;
+pub mod overlap;
 pub mod pattern_feed;
 pub mod pattern_link;
 pub mod pins;

@@ -5,6 +5,7 @@
 mod budget;
 mod dispatcher;
 mod in_flight;
+mod links;
 mod payload_limit;
 pub(crate) mod publishers;
 mod rate_limit;

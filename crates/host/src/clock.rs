@@ -23,6 +23,12 @@ pub trait Clock: Send + Sync + 'static {
         None
     }
 
+    /// Returns true while the node's CPU is the limit, as [`CpuLoad`](crate::CpuLoad) measures it. Work
+    /// waits for larger batches only then.
+    fn is_cpu_busy(&self) -> bool {
+        false
+    }
+
     /// Completes once `now()` is at least `at`.
     fn sleep_until(&self, at: Duration) -> BoxFuture<'static, ()>;
 

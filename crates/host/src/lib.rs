@@ -8,6 +8,7 @@ mod client_tasks;
 mod clock;
 mod count;
 mod cpu_delay;
+mod cpu_load;
 mod disk;
 mod dns;
 mod escape;
@@ -38,6 +39,7 @@ pub use client_tasks::{ClientTasks, TaskOrigin};
 pub use clock::{Clock, RealClock, within};
 pub use count::{Counter, Gauge, Histogram, HistogramSnapshot};
 pub use cpu_delay::cpu_delay;
+pub use cpu_load::{CpuLoad, CpuUse, NodeClock};
 pub use disk::{
     DirLock, Disk, DiskLayer, File, HeldDir, Open, Operation, RealDisk, Space, as_blocking_thread,
     begin, create_replacing, may_block, read_file, replace_file, run_blocking, run_blocking_for,

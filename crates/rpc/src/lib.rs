@@ -14,7 +14,7 @@
 
 mod admin;
 #[cfg(feature = "node")]
-mod batch;
+pub mod batch;
 #[cfg(feature = "node")]
 pub mod callback;
 mod caller;

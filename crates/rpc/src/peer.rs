@@ -23,12 +23,8 @@ use fanfare_core::usage::{UsageRequest, UsageStep};
 use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
 
-pub use crate::batch::as_one_operation;
+use crate::batch::Batches;
 use crate::topics::{Deletion, Preview, TopicCommand, TopicRow};
-
-/// The capacity of each queue of a publish link, and the most drafts in one of its batches.
-/// Deeper queues give larger batches, but these delay the heartbeats of an overloaded node.
-pub const PUBLISH_QUEUE: usize = 512;
 
 /// The future result of a request to a shard's replica. The error may redirect to another node.
 pub type Read<T> = BoxFuture<'static, Result<T, ReadError>>;
@@ -43,18 +39,19 @@ pub fn no_known_leader() -> ReadError {
 
 /// A node's broker, either local or remote, as edges use it.
 pub trait Peer: Send + Sync + 'static {
-    /// Opens a publish link, which takes drafts and returns verdicts over bounded channels.
+    /// Opens a publish link, which takes drafts and returns verdicts. The link makes progress only while
+    /// the verdicts are polled.
     ///
-    /// If the verdicts end, the outcome of every unanswered draft is unknown. Dropping the sender
-    /// half-closes the link, and the drafts that were sent are still answered.
-    fn publish(&self, drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishReply>;
+    /// If the verdicts end, the outcome of every unanswered draft that the link has taken is unknown.
+    /// The end of `drafts` half-closes the link, and the drafts that were sent are still answered.
+    fn publish(&self, drafts: Batches<PublishRequest>) -> Batches<PublishReply>;
 
     /// Opens a delivery link. When it closes, all its attachments end.
     fn deliver(
         &self,
         edge: NodeId,
         messages: mpsc::Receiver<EdgeMessage>,
-    ) -> mpsc::Receiver<LeaderMessage>;
+    ) -> Batches<LeaderMessage>;
 
     /// Opens a presence link. When it closes, all claims made on it end.
     fn presence(

@@ -20,9 +20,11 @@ use fanfare_core::receipt::Receipt;
 use fanfare_core::shard::RuleReport;
 use fanfare_core::state::{State, StateRequest};
 use fanfare_core::usage::{UsageRequest, UsageStep};
+use fanfare_rpc::batch::Batches;
 use fanfare_rpc::peer::{Peer, Read, Replies, no_known_leader};
 use fanfare_rpc::topics::{Deletion, Preview, TopicCommand, TopicRow};
 use futures_util::future::{BoxFuture, FutureExt as _, ready};
+use futures_util::stream::{self, StreamExt as _};
 use tokio::sync::mpsc;
 
 /// Forwards calls to this node's broker once it exists. Clones share it.
@@ -43,6 +45,14 @@ impl DeferredPeer {
         }
     }
 
+    /// Like [`Self::link`], for a link that is a stream of batches.
+    fn batches<T: Send + 'static>(&self, open: impl FnOnce(&dyn Peer) -> Batches<T>) -> Batches<T> {
+        match self.0.get() {
+            Some(peer) => open(&**peer),
+            None => stream::empty().boxed(),
+        }
+    }
+
     /// Reads from the broker, or redirects the read.
     fn read<T: Send + 'static>(&self, read: impl FnOnce(&dyn Peer) -> Read<T>) -> Read<T> {
         match self.0.get() {
@@ -53,16 +63,16 @@ impl DeferredPeer {
 }
 
 impl Peer for DeferredPeer {
-    fn publish(&self, drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishReply> {
-        self.link(|peer| peer.publish(drafts))
+    fn publish(&self, drafts: Batches<PublishRequest>) -> Batches<PublishReply> {
+        self.batches(|peer| peer.publish(drafts))
     }
 
     fn deliver(
         &self,
         edge: NodeId,
         messages: mpsc::Receiver<EdgeMessage>,
-    ) -> mpsc::Receiver<LeaderMessage> {
-        self.link(|peer| peer.deliver(edge, messages))
+    ) -> Batches<LeaderMessage> {
+        self.batches(|peer| peer.deliver(edge, messages))
     }
 
     fn presence(

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result};
 use fanfare_core::view::Addresses;
 use fanfare_host::{
-    Clock, Connector, Disk, Listener, RealClock, RealDisk, Rng, Stream, SystemRng, TcpConnector,
-    TcpListener,
+    Clock, Connector, Disk, Listener, NodeClock, RealClock, RealDisk, Rng, Stream, SystemRng,
+    TcpConnector, TcpListener,
 };
 use futures_util::future::BoxFuture;
 
@@ -27,7 +27,7 @@ impl Deps {
     /// Returns the real clock, random number generator and disk, and binds TCP listeners.
     pub async fn real(config: &Config) -> Result<Self> {
         Ok(Self {
-            clock: Arc::new(RealClock::new()),
+            clock: Arc::new(NodeClock::from(RealClock::new())),
             rng: Arc::new(SystemRng),
             disk: Arc::new(RealDisk),
             connector: Arc::new(TcpConnector),

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use fanfare_cluster::Routes;
 use fanfare_consensus::{Call, GroupId, Kind, RaftServer, Route, Transport, TransportError};
 use fanfare_core::id::{NodeId, ReplicaId, ShardId};
-use fanfare_host::Tasks;
 use fanfare_rpc::client::{At, PeerClients};
 use fanfare_rpc::raft::{Batched, RaftCall, RaftError, RaftHandler, RaftRoute};
 use futures_util::future::{BoxFuture, FutureExt as _};
@@ -23,7 +22,6 @@ const SNAPSHOT_KIND: u32 = 5;
 pub(crate) struct RaftTransport {
     pub(crate) routes: Routes,
     pub(crate) clients: PeerClients,
-    pub(crate) tasks: Tasks,
 }
 
 impl RaftTransport {
@@ -108,33 +106,19 @@ impl RaftTransport {
         kind: Kind,
         bodies: mpsc::Receiver<Bytes>,
     ) -> mpsc::Receiver<Result<Bytes, TransportError>> {
-        let (responses, rx) = mpsc::channel(8);
-        let found = self.find(route.to);
-        let mut opened = match found {
+        match self.find(route.to) {
             Ok(at) => {
-                let bulk = kind == Kind::Snapshot;
+                let (route, bulk) = (to_rpc(route, kind), kind == Kind::Snapshot);
                 self.clients
-                    .raft_pipeline(&at, to_rpc(route, kind), bulk, bodies)
+                    .raft_pipeline(&at, route, bulk, bodies, from_rpc)
             }
             Err(error) => {
+                let (responses, rx) = mpsc::channel(1);
                 // This cannot fail, because the channel is new and empty.
                 drop(responses.try_send(Err(error)));
-                return rx;
+                rx
             }
-        };
-        self.tasks.spawn(async move {
-            loop {
-                let response = tokio::select! { biased;
-                    () = responses.closed() => return,
-                    response = opened.recv() => response,
-                };
-                let Some(response) = response else { return };
-                if responses.send(response.map_err(from_rpc)).await.is_err() {
-                    return;
-                }
-            }
-        });
-        rx
+        }
     }
 }
 

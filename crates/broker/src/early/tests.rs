@@ -17,7 +17,7 @@ fn link() -> Arc<PublishLink> {
 
 fn work(link: &Arc<PublishLink>, seq: u64, bytes: usize) -> Work {
     let request = publish_request(seq, draft("news", vec![0; bytes]));
-    link.work(request, Duration::ZERO)
+    link.accept(request, Duration::ZERO)
 }
 
 /// Returns the sequence numbers of the drafts that were rerouted to `redirect`.

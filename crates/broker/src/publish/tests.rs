@@ -1,5 +1,6 @@
 use fanfare_core::leader::Ticket as _;
 use fanfare_core::testing::{draft, publish_request};
+use fanfare_rpc::batch::Outbox;
 use futures_util::FutureExt as _;
 
 use super::*;
@@ -28,7 +29,7 @@ fn a_refusal_does_not_block_drafts_of_a_later_run() {
             in_order: true,
             ..publish_request(seq, draft("news", "x"))
         };
-        link.work(request, Duration::ZERO)
+        link.accept(request, Duration::ZERO)
     };
     let full = Refusal::for_publish(Code::StorageFull, "full");
     work(1, 1).ticket.refuse(full);
@@ -49,23 +50,24 @@ fn closed_runs_are_bounded() {
     assert!(runs.is_closed(ShardId(0), 5, 1));
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_full_queue_of_drafts_and_their_verdicts_each_pass_in_one_turn() {
-    let link = Arc::new(PublishLink::new(Arc::default()));
-    let (drafts, requests) = mpsc::channel(PUBLISH_QUEUE);
-    for seq in 0..PUBLISH_QUEUE as u64 {
-        drafts
-            .try_send(publish_request(seq, draft("news", "x")))
-            .unwrap();
-    }
+#[test]
+fn a_link_stops_reading_at_its_limit_and_continues_after_verdicts() {
+    let (edge, drafts) = Outbox::new(|_| 0);
+    let mut requests = (0..).map(|seq| publish_request(seq, draft("news", "x")));
+    edge.fill(MAX_IN_FLIGHT + MAX_COUNT, None, || requests.next());
+    let groups = Arc::new(Mutex::new(Vec::new()));
+    let shard = Arc::clone(&groups);
+    let take = move |_, works: Vec<Work>| shard.lock().push(works);
+    let mut verdicts = PublishLink::new(Arc::default()).serve(drafts, || Duration::ZERO, take);
+    let sizes = || groups.lock().iter().map(Vec::len).collect::<Vec<_>>();
 
-    let groups = Mutex::new(Vec::new());
-    let take = |_, works: Vec<Work>| groups.lock().push(works.len());
-    link.read(requests, || Duration::ZERO, take).now_or_never();
-    assert_eq!(*groups.lock(), [PUBLISH_QUEUE]);
+    assert_eq!(verdicts.next().now_or_never(), None);
+    assert_eq!(sizes(), [MAX_COUNT; MAX_IN_FLIGHT / MAX_COUNT]);
 
-    // The dropped tickets have redirected their drafts.
-    let (verdicts, responses) = mpsc::channel(PUBLISH_QUEUE);
-    link.write(verdicts).now_or_never();
-    assert_eq!(responses.len(), PUBLISH_QUEUE);
+    // The dropped tickets redirect their drafts.
+    groups.lock().pop();
+    let redirects = verdicts.next().now_or_never().flatten().unwrap();
+    assert_eq!(redirects.len(), MAX_COUNT);
+    assert_eq!(verdicts.next().now_or_never(), None);
+    assert!(edge.close().is_empty());
 }

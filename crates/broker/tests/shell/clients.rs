@@ -14,11 +14,29 @@ use fanfare_core::position::Position;
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::testing::publish_request;
 pub(crate) use fanfare_core::testing::{draft, keyed, resume_request as request};
+use fanfare_rpc::batch::{Batches, batches};
 use fanfare_rpc::peer::Peer;
 use fanfare_rpc::topics::TopicCommand;
+use futures_util::{StreamExt as _, stream};
 use tokio::sync::mpsc;
 
 use crate::world::{SHARD, with_timeout};
+
+/// Polls a link in a task of its own, as the call from another node would, so that it makes progress
+/// while the test does something else.
+fn driven<T: Send + 'static>(link: Batches<T>, capacity: usize) -> mpsc::Receiver<T> {
+    let (values, received) = mpsc::channel(capacity);
+    fanfare_host::Tasks::default().spawn(async move {
+        let mut link = link
+            .flat_map(stream::iter)
+            .take_until(values.closed())
+            .boxed();
+        while let Some(value) = link.next().await
+            && values.send(value).await.is_ok()
+        {}
+    });
+    received
+}
 
 /// A publish link with one stream.
 pub(crate) struct Publisher {
@@ -32,7 +50,7 @@ pub(crate) struct Publisher {
 impl Publisher {
     pub(crate) fn of(peer: &Arc<dyn Peer>) -> Self {
         let (drafts, received) = mpsc::channel(16);
-        let responses = peer.publish(received);
+        let responses = driven(peer.publish(batches(received, |_| 0)), 512);
         Self {
             drafts,
             responses,
@@ -129,7 +147,7 @@ pub(crate) struct Edge {
 impl Edge {
     pub(crate) fn of(peer: &Arc<dyn Peer>) -> Self {
         let (messages, receiver) = mpsc::channel(16);
-        let incoming = peer.deliver(NodeId(9), receiver);
+        let incoming = driven(peer.deliver(NodeId(9), receiver), 256);
         Self {
             messages,
             incoming,

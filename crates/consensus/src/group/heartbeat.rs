@@ -46,7 +46,7 @@ async fn lead<M: StateMachine>(
 ) {
     let (began, period) = (TokioInstant::now(), config.tick_period());
     let mut silence = Silence::new(config.election_max, config.quorum_loss_probe, period);
-    let (mut metrics, mut tick) = (raft.metrics(), clock.sleep_until(next_tick(clock, period)));
+    let (mut metrics, mut tick) = (raft.metrics(), clock.tick(period));
     let mut is_tick = false;
     loop {
         let now = began.elapsed();
@@ -62,7 +62,17 @@ async fn lead<M: StateMachine>(
             if raft.trigger().tick().await.is_err() {
                 return;
             }
-            tick = clock.sleep_until(next_tick(clock, period));
+            let is_removed = is_removed::<M>(&metrics.borrow_watched());
+            if is_removed
+                && raft
+                    .trigger()
+                    .refresh_server_state(None, None)
+                    .await
+                    .is_err()
+            {
+                return;
+            }
+            tick = clock.tick(period);
         }
         is_tick = tokio::select! { biased;
             () = &mut tick => true,
@@ -81,8 +91,10 @@ fn acked_at<M: StateMachine>(metrics: &RaftMetrics<Types<M>>) -> Option<TokioIns
     }
 }
 
-fn next_tick(clock: &dyn Clock, period: Duration) -> Duration {
-    let now = clock.now();
-    let into_period = now.as_nanos() % period.as_nanos();
-    now - Duration::from_nanos(u64::try_from(into_period).unwrap_or(0)) + period
+/// Returns true if the group has committed members that do not include this leader, which must then
+/// step down. A leader never removes itself, but it may complete its predecessor's change.
+fn is_removed<M: StateMachine>(metrics: &RaftMetrics<Types<M>>) -> bool {
+    let members = metrics.membership_config.membership();
+    members.get_node(&metrics.id).is_none()
+        && metrics.committed_membership_config == metrics.membership_config
 }

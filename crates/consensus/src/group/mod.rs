@@ -20,7 +20,7 @@ use std::time::Duration;
 use fanfare_core::id::ReplicaId;
 use fanfare_host::{Clock, Tasks};
 use futures_util::future::join;
-use openraft::SnapshotPolicy;
+use openraft::{SnapshotPolicy, StepDownPolicy};
 use tokio_util::sync::CancellationToken;
 
 use crate::acked::Acked;
@@ -118,6 +118,8 @@ impl GroupConfig {
             quorum_loss_probe_interval: None,
             // `heartbeat::run` ticks instead.
             enable_tick: false,
+            // `heartbeat::run` does this too, because each append would wake openraft's watcher.
+            removed_leader_step_down: StepDownPolicy::Never,
             enable_pre_vote: Some(true),
             // A restarted leader would otherwise campaign at once, without a pre-vote.
             enable_leader_restore: Some(false),

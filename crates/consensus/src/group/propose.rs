@@ -76,7 +76,10 @@ impl<M: StateMachine> Group<M> {
         command: M::Command,
         within: Duration,
     ) -> Result<(LogPosition, M::Outcome), ProposeError> {
-        let proposed = async { self.submit(term, command).await?.outcome(within).await };
+        let proposed = async {
+            self.wait_for_lease().await;
+            self.submit(term, command).await?.outcome(within).await
+        };
         let outcome = with_timeout(self.0.clock.as_ref(), within, proposed).await;
         outcome.unwrap_or(Err(ProposeError::Unknown))
     }
@@ -84,14 +87,13 @@ impl<M: StateMachine> Group<M> {
     /// Submits `command`, which is appended if this replica is the leader in `term`.
     ///
     /// Commands are appended in order if each call starts after the previous one has returned. This
-    /// only waits [for the lease](Self::wait_for_lease) or for room in openraft's queue, and only
-    /// fails with `Stopped`.
+    /// only waits for room in openraft's queue, and only fails with `Stopped`. The caller should
+    /// [wait for the lease](Self::wait_for_lease) first.
     pub async fn submit(
         &self,
         term: Term,
         command: M::Command,
     ) -> Result<Proposal<M>, ProposeError> {
-        self.wait_for_lease().await;
         let bytes = self.0.handler.codec.encode(&command);
         let encoded = Encoded {
             bytes,

@@ -237,6 +237,19 @@ async fn a_new_replica_catches_up_becomes_a_voter_and_replaces_another() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_leader_that_is_no_longer_a_member_steps_down() {
+    let (cluster, id, term) = Cluster::of(3).await;
+    cluster[id].propose(1).await;
+    let others = (1..=3).map(ReplicaId).filter(|replica| *replica != id);
+    cluster[id]
+        .group
+        .change_voters(others.collect())
+        .await
+        .unwrap();
+    assert_ne!(cluster.leader(term).await.0, id);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_takes_the_place_of_the_log_it_covers() {
     let (mut cluster, id, term) = Cluster::of(1).await;
     let all: Vec<u64> = (1..=1500).collect();

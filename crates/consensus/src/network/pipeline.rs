@@ -2,7 +2,8 @@
 //!
 //! An append is sent in one of two ways. A small one is a call that the transport batches with those of
 //! other groups, and the next append waits for its response. The others use a stream of their own,
-//! on which several can be in flight. The two ways are never in use at the same time, so appends
+//! on which several can be in flight. So do small ones that would otherwise wait while the CPU is
+//! free (`core::overlap`). The two ways are never in use at the same time, so appends
 //! arrive in order. An append to a follower that the majority does not need may be delayed.
 
 use std::collections::VecDeque;
@@ -11,6 +12,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::Bytes;
+use fanfare_core::overlap::Overlap;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::stream::{Stream, StreamExt as _};
 use openraft::EntryPayload;
@@ -22,9 +24,12 @@ use super::{Peer, Rpc, unreachable};
 use crate::raft_types::{LogId, Types};
 use crate::{GroupId, StateMachine, TransportError, format};
 
-/// The maximum number of appends in flight to one replica. Each is at most about 4 MiB, so this
-/// also bounds the bytes.
-pub(super) const WINDOW: usize = 8;
+/// The maximum number of appends in flight to one replica, which is that of a shard's batches.
+pub(super) const WINDOW: usize = 32;
+/// The same while the CPU is busy, or while they exceed [`SMALL_WINDOW_BYTES`]. Each is at most about
+/// 4 MiB, so this also bounds the bytes.
+const LARGE_WINDOW: usize = 8;
+const SMALL_WINDOW_BYTES: usize = 1 << 20;
 /// The maximum size of a batched append. A larger one would delay those of other groups.
 pub(super) const MAX_BATCHED_BYTES: usize = 32 << 10;
 /// The maximum size of the entries that start a delay.
@@ -42,6 +47,7 @@ pub(super) struct InFlight {
     pub(super) previous: Option<LogId>,
     pub(super) last: Option<LogId>,
     until: Duration,
+    bytes: usize,
 }
 
 impl InFlight {
@@ -55,6 +61,7 @@ impl InFlight {
             previous: request.prev_log_id,
             last: last.or(request.prev_log_id),
             until,
+            bytes: 0,
         }
     }
 }
@@ -77,6 +84,9 @@ pub(super) struct Pipeline<'p, M: StateMachine, S> {
     /// The response to the batched append, if one is in flight.
     batched: Option<BoxFuture<'static, Response>>,
     in_flight: VecDeque<InFlight>,
+    overlap: Overlap,
+    /// What openraft had ready when the batched append got its response.
+    peeked: Option<Event<AppendEntriesRequest<Types<M>>>>,
     /// A delayed commit notification, which is a request without entries, and its send deadline. A
     /// later request supersedes it, and the response to that request counts for both.
     commit_notice: Option<(AppendEntriesRequest<Types<M>>, Duration)>,
@@ -108,7 +118,9 @@ where
             bodies: None,
             responses: None,
             batched: None,
-            in_flight: VecDeque::with_capacity(WINDOW),
+            in_flight: VecDeque::new(),
+            overlap: Overlap::default(),
+            peeked: None,
             commit_notice: None,
             is_spare: false,
             delayed: None,
@@ -144,7 +156,9 @@ where
                 }
                 Event::Response(Some(Err(error))) => return Err(unreachable::<M>(error)),
                 Event::Response(Some(Ok(body))) => {
-                    self.batched = None;
+                    if self.batched.take().is_some() {
+                        self.peek();
+                    }
                     return self.handle_response(body).map(Some);
                 }
             }
@@ -152,6 +166,9 @@ where
     }
 
     async fn next_event(&mut self) -> Event<AppendEntriesRequest<Types<M>>> {
+        if let Some(event) = self.peeked.take() {
+            return event;
+        }
         self.set_timer();
         let has_room = self.has_room();
         tokio::select! { biased;
@@ -184,7 +201,27 @@ where
     }
 
     fn has_room(&self) -> bool {
-        self.batched.is_none() && self.delayed.is_none() && self.in_flight.len() < WINDOW
+        let bytes = || self.in_flight.iter().map(|sent| sent.bytes).sum::<usize>();
+        let is_cheap = || bytes() < SMALL_WINDOW_BYTES && !self.peer.network.clock.is_cpu_busy();
+        let count = self.in_flight.len();
+        let has_room = count < LARGE_WINDOW || (count < WINDOW && is_cheap());
+        self.batched.is_none() && self.delayed.is_none() && has_room
+    }
+
+    /// Finds out whether entries have waited for the batched append, which only matters while the CPU is
+    /// free and the majority needs this replica.
+    fn peek(&mut self) {
+        if self.is_spare || self.peer.network.clock.is_cpu_busy() {
+            return;
+        }
+        let next = self
+            .input
+            .as_mut()
+            .and_then(|input| input.next().now_or_never());
+        if matches!(&next, Some(Some(request)) if !request.entries.is_empty()) {
+            self.overlap.on_overlap();
+        }
+        self.peeked = next.map(Event::Request);
     }
 
     fn set_timer(&mut self) {
@@ -305,11 +342,19 @@ where
         let body = format::append_request(request);
         // The first append always opens the stream, because its end tells the follower that the
         // leader may be gone.
+        let is_alone = self.in_flight.is_empty();
+        if !is_alone && !request.entries.is_empty() {
+            self.overlap.on_overlap();
+        }
         let is_batched = self.responses.is_some()
-            && self.in_flight.is_empty()
-            && body.len() <= MAX_BATCHED_BYTES;
+            && is_alone
+            && body.len() <= MAX_BATCHED_BYTES
+            && !(self.overlap).should_stream(self.is_spare, network.clock.is_cpu_busy());
         let until = network.clock.now().saturating_add(network.append_timeout);
-        self.in_flight.push_back(InFlight::new(request, until));
+        self.in_flight.push_back(InFlight {
+            bytes: body.len(),
+            ..InFlight::new(request, until)
+        });
         if is_batched {
             self.batched = Some(network.wire.append(route, body));
             return Ok(());

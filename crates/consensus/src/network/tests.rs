@@ -279,3 +279,18 @@ async fn entries_that_a_busy_group_commits_during_an_append_are_delayed_unless_l
         assert_ne!(wire.waiting(), (0, 0));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn once_an_append_has_waited_for_another_the_next_ones_overlap() {
+    let (mut peer, wire, _) = scripted_peer();
+    let mut leader = Leader::start(&mut peer, &wire).await;
+    leader.send(request(41, Some((42, 1))));
+    leader.send(request(42, Some((43, 1))));
+    assert_eq!(wire.waiting(), (1, 0));
+    wire.respond_to_call();
+    assert_eq!(leader.acknowledged(), Some(42));
+    for index in 44..44 + WINDOW as u64 {
+        leader.send(request(index - 1, Some((index, 1))));
+    }
+    assert_eq!(wire.waiting(), (0, WINDOW));
+}

@@ -1,36 +1,34 @@
 //! The task that drives [`Publishing`], and sends its requests over one publish link per leader.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use fanfare_core::coalescing::Coalescing;
 use fanfare_core::code::Outcome;
 use fanfare_core::id::{NodeId, ShardId};
 use fanfare_core::lasting::Request;
-use fanfare_core::link::{PublishReply, PublishRequest, Redirect, Verdict};
+use fanfare_core::link::{PublishReply, Redirect, Verdict};
 use fanfare_core::message::Draft;
 use fanfare_core::name::TopicName;
 use fanfare_core::publishing::{Effect, Publishing, StreamId, Ticket};
 use fanfare_core::receipt::{Receipt, Refusal};
 use fanfare_core::rule::{Class, RuleLayer};
-use fanfare_rpc::peer::PUBLISH_QUEUE;
-use futures_util::future::BoxFuture;
-use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use fanfare_host::Cancelled;
+use futures_util::future::{BoxFuture, FutureExt as _};
+use futures_util::stream::{self, BoxStream, StreamExt as _};
 use parking_lot::Mutex;
 use tokio::sync::broadcast::error::RecvError;
-use tokio::sync::mpsc::error::TrySendError;
-use tokio::sync::{Notify, mpsc, oneshot};
-use tokio_util::sync::CancellationToken;
+use tokio::sync::{Notify, oneshot};
 
 use super::budget::BytePermit;
 use super::in_flight::InFlight;
+use super::links::Links;
 use crate::admission::Place;
 use crate::config::EdgeDeps;
 use crate::directory::Directory;
-
-/// A link is replaced if nothing has arrived on it for this long after a message was sent, although
-/// its node is still reported as the leader.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The channel for a message's result.
 pub(super) type Reply = oneshot::Sender<Result<Receipt, Refusal>>;
@@ -58,27 +56,17 @@ pub(super) enum Input {
         in_order: bool,
     },
     Close(StreamId),
-    Verdicts {
-        node: NodeId,
-        link: u64,
-        responses: Vec<PublishReply>,
-    },
-    LinkLost {
-        node: NodeId,
-        link: u64,
-    },
     LeaderFound {
         shard: ShardId,
         leader: Option<Redirect>,
     },
 }
 
-/// The dispatcher's queue. It needs no limit of its own: a message holds a permit, a verdict or a
-/// lost link responds to a request, and a closed stream was a client's request.
+/// The dispatcher's queue. It needs no limit of its own: a message holds a permit, a leader
+/// responds to a search, and a closed stream was a client's request.
 #[derive(Default)]
 pub(super) struct Inbox {
     waiting: Mutex<Waiting>,
-    wake: Notify,
     /// The latest result of [`Publishing::leaderless_shards`].
     leaderless: Mutex<Vec<ShardId>>,
     /// Notified when a shard gains, changes or loses its leader.
@@ -91,6 +79,8 @@ struct Waiting {
     /// True once the dispatcher has stopped. Further inputs are dropped, which notifies their
     /// senders.
     over: bool,
+    /// The dispatcher, while it waits for inputs.
+    dispatcher: Option<Waker>,
 }
 
 impl Inbox {
@@ -110,69 +100,59 @@ impl Inbox {
         let mut waiting = self.waiting.lock();
         if !waiting.over {
             waiting.inputs.push(input);
+            let dispatcher = waiting.dispatcher.take();
             drop(waiting);
-            self.wake.notify_one();
+            dispatcher.into_iter().for_each(Waker::wake);
         }
+    }
+
+    fn has_message(&self) -> bool {
+        let is_message = |input: &Input| matches!(input, Input::Submit { .. });
+        self.waiting.lock().inputs.iter().any(is_message)
+    }
+
+    /// Returns true if there are inputs, and otherwise wakes the task at the next one.
+    fn has_inputs(&self, cx: &Context<'_>) -> bool {
+        let mut waiting = self.waiting.lock();
+        if waiting.inputs.is_empty() {
+            waiting.dispatcher = Some(cx.waker().clone());
+        }
+        !waiting.inputs.is_empty()
     }
 }
 
 /// Runs until the node stops, and then completes everything in flight.
 pub(super) async fn run(deps: EdgeDeps, directory: Arc<Directory>, inbox: Arc<Inbox>) {
-    let stop = deps.stop.clone();
-    let mut leader_changes = directory.leader_changes();
+    let changes = stream::unfold(directory.leader_changes(), async |mut changes| {
+        Some((changes.recv().await, changes))
+    });
     let mut dispatcher = Dispatcher {
+        stop: Cancelled::new(&deps.stop),
+        leader_changes: changes.boxed(),
+        timer: None,
         deps,
         directory,
-        inbox: inbox.clone(),
+        inbox,
         publishing: Publishing::default(),
         replies: HashMap::default(),
-        links: BTreeMap::new(),
-        links_opened: 0,
-        congested: FuturesUnordered::new(),
+        links: Links::default(),
     };
-    let mut timer: Option<(Duration, BoxFuture<'static, ()>)> = None;
-    loop {
-        let inputs = std::mem::take(&mut inbox.waiting.lock().inputs);
+    let mut coalescing = Coalescing::default();
+    while let Some(has_message) = poll_fn(|cx| dispatcher.poll(cx)).await {
+        if has_message && coalescing.should_wait() {
+            // Tokio runs a woken task next. Without this, each message would get a packet of its own,
+            // although other publishers are ready.
+            tokio::task::yield_now().await;
+        } else {
+            tokio::task::coop::consume_budget().await;
+        }
+        let inputs = std::mem::take(&mut dispatcher.inbox.waiting.lock().inputs);
+        let is_message = |input: &&Input| matches!(input, Input::Submit { .. });
+        coalescing.record(inputs.iter().filter(is_message).count());
         let now = dispatcher.deps.clock.now();
+        (dispatcher.publishing).set_cpu_busy(dispatcher.deps.clock.is_cpu_busy());
         for input in inputs {
             dispatcher.take(now, input);
-        }
-        dispatcher.publishing.tick(now);
-        dispatcher.perform();
-        inbox.set_leaderless(dispatcher.publishing.leaderless_shards().collect());
-        let wake = dispatcher.publishing.next_wake();
-        match (wake, &timer) {
-            (Some(at), Some((set, _))) if *set <= at => {}
-            (Some(at), _) => timer = Some((at, dispatcher.deps.clock.sleep_until(at))),
-            (None, _) => timer = None,
-        }
-        let alarm = async {
-            match &mut timer {
-                Some((_, sleep)) => sleep.await,
-                None => std::future::pending().await,
-            }
-        };
-        tokio::select! {
-            biased;
-            () = stop.cancelled() => break,
-            () = inbox.wake.notified() => {}
-            Some(node) = dispatcher.congested.next() => dispatcher.relieve(node),
-            change = leader_changes.recv() => match change {
-                Ok((shard, redirect)) => {
-                    let now = dispatcher.deps.clock.now();
-                    dispatcher.publishing.leader(now, shard, Some(redirect));
-                    inbox.leaders_changed.notify_waiters();
-                }
-                // A former leader may never send the redirect that would replace a missed change.
-                Err(RecvError::Lagged(_)) => {
-                    let Dispatcher { deps, directory, publishing, .. } = &mut dispatcher;
-                    for shard in directory.shards() {
-                        publishing.leader(deps.clock.now(), shard, Some(directory.known_leader(shard)));
-                    }
-                }
-                Err(RecvError::Closed) => break,
-            },
-            () = alarm => timer = None,
         }
     }
     dispatcher.end();
@@ -184,10 +164,11 @@ struct Dispatcher {
     inbox: Arc<Inbox>,
     publishing: Publishing,
     replies: HashMap<Ticket, Waiter>,
-    links: BTreeMap<NodeId, Link>,
-    links_opened: u64,
-    /// One future for each full link, which completes once the link has room.
-    congested: FuturesUnordered<BoxFuture<'static, NodeId>>,
+    links: Links,
+    stop: Cancelled,
+    leader_changes: BoxStream<'static, Result<(ShardId, Redirect), RecvError>>,
+    /// A timer that expires no later than [`Publishing::next_wake`].
+    timer: Option<(Duration, BoxFuture<'static, ()>)>,
 }
 
 /// A message in flight.
@@ -200,16 +181,74 @@ struct Waiter {
     reply: Option<Reply>,
 }
 
-struct Link {
-    id: u64,
-    drafts: mpsc::Sender<PublishRequest>,
-    full: bool,
-    /// When the first message was sent after the link's last response.
-    pending_since: Option<Duration>,
-    given_up: CancellationToken,
-}
-
 impl Dispatcher {
+    /// Sends what is due and handles what has arrived. Returns whether the inbox has messages, or `None`
+    /// once the node stops. It is pending only if nothing is left to do.
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<bool>> {
+        if self.stop.poll_unpin(cx).is_ready() {
+            return Poll::Ready(None);
+        }
+        let now = self.deps.clock.now();
+        while let Poll::Ready(change) = self.leader_changes.poll_next_unpin(cx) {
+            match change {
+                Some(Ok((shard, redirect))) => self.publishing.leader(now, shard, Some(redirect)),
+                // A former leader may never send the redirect that would replace a missed change.
+                Some(Err(RecvError::Lagged(_))) => {
+                    for shard in self.directory.shards() {
+                        let known = self.directory.known_leader(shard);
+                        self.publishing.leader(now, shard, Some(known));
+                    }
+                }
+                Some(Err(RecvError::Closed)) | None => return Poll::Ready(None),
+            }
+            self.inbox.leaders_changed.notify_waiters();
+        }
+        self.advance(now, cx.waker());
+        let events = self.links.poll(cx);
+        let has_events = !events.is_empty();
+        for (node, verdicts) in events {
+            match verdicts {
+                Some(verdicts) => self.on_verdicts(now, verdicts),
+                None => self.lose(now, node),
+            }
+        }
+        if has_events {
+            self.advance(now, cx.waker());
+        }
+        let has_inputs = self.inbox.has_inputs(cx);
+        match has_events || has_inputs || self.poll_timer(cx).is_ready() {
+            true => Poll::Ready(Some(has_inputs && self.inbox.has_message())),
+            false => Poll::Pending,
+        }
+    }
+
+    fn advance(&mut self, now: Duration, waker: &Waker) {
+        self.publishing.tick(now);
+        self.perform(now, waker);
+        (self.inbox).set_leaderless(self.publishing.leaderless_shards().collect());
+    }
+
+    fn poll_timer(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        match (self.publishing.next_wake(), &self.timer) {
+            (Some(at), Some((set, _))) if *set <= at => {}
+            (Some(at), _) => self.timer = Some((at, self.deps.clock.sleep_until(at))),
+            // The timer stays, because setting one for each message costs more than waking up once.
+            (None, _) => {}
+        }
+        let has_expired = |(_, sleep): &mut (_, BoxFuture<'_, ()>)| sleep.poll_unpin(cx).is_ready();
+        match self.timer.take_if(has_expired) {
+            Some(_) => Poll::Ready(()),
+            None => Poll::Pending,
+        }
+    }
+
+    fn on_verdicts(&mut self, now: Duration, verdicts: Vec<PublishReply>) {
+        for response in verdicts {
+            self.inform_directory(&response);
+            self.publishing.on_response(now, response);
+        }
+    }
+
     fn take(&mut self, now: Duration, input: Input) {
         match input {
             Input::Submit {
@@ -240,24 +279,6 @@ impl Dispatcher {
                 self.replies.insert(ticket, waiter);
             }
             Input::Close(stream) => self.publishing.close(stream),
-            Input::Verdicts {
-                node,
-                link,
-                responses,
-            } => {
-                if let Some(open) = self.links.get_mut(&node).filter(|open| open.id == link) {
-                    open.pending_since = None;
-                }
-                for response in responses {
-                    self.inform_directory(&response);
-                    self.publishing.on_response(now, response);
-                }
-            }
-            Input::LinkLost { node, link } => {
-                if self.links.get(&node).is_some_and(|open| open.id == link) {
-                    self.lose(node);
-                }
-            }
             Input::LeaderFound { shard, leader } => {
                 if let Some(node) = leader.and_then(|found| found.leader) {
                     self.give_up_silent(now, node);
@@ -283,7 +304,7 @@ impl Dispatcher {
     }
 
     /// Performs the effects of `Publishing` until there are no more.
-    fn perform(&mut self) {
+    fn perform(&mut self, now: Duration, waker: &Waker) {
         loop {
             let effects: Vec<Effect> = self.publishing.effects().collect();
             let nodes: Vec<NodeId> = self.publishing.nodes().collect();
@@ -298,7 +319,7 @@ impl Dispatcher {
                 }
             }
             for node in nodes {
-                moved |= self.fill(node);
+                moved |= self.fill(now, node, waker);
             }
             if !moved {
                 return;
@@ -363,109 +384,36 @@ impl Dispatcher {
     }
 
     /// Moves requests into a node's link while it has room. Returns true if anything changed.
-    fn fill(&mut self, node: NodeId) -> bool {
-        let now = self.deps.clock.now();
-        if !self.links.contains_key(&node) && !self.open(node) {
-            self.publishing.link_lost(now, node);
-            return true;
+    fn fill(&mut self, now: Duration, node: NodeId, waker: &Waker) -> bool {
+        if !self.links.is_open(node) {
+            let Some(peer) = self.directory.peer(node) else {
+                self.publishing.link_lost(now, node);
+                return true;
+            };
+            self.links.open(node, &*peer);
         }
-        let Some(link) = self.links.get_mut(&node).filter(|link| !link.full) else {
-            return false;
-        };
-        let mut moved = false;
-        let pending = self.publishing.len();
-        let lost = loop {
-            match link.drafts.try_reserve() {
-                Ok(room) => match self.publishing.take(now, node) {
-                    Some(request) => {
-                        room.send(request);
-                        link.pending_since.get_or_insert(now);
-                        moved = true;
-                    }
-                    None => break false,
-                },
-                Err(TrySendError::Full(())) => {
-                    link.full = true;
-                    let drafts = link.drafts.clone();
-                    self.congested.push(Box::pin(async move {
-                        // The link is tried again whether it has room or has closed.
-                        drafts.reserve().await.map(drop).ok();
-                        node
-                    }));
-                    break false;
-                }
-                Err(TrySendError::Closed(())) => break true,
-            }
-        };
-        if lost {
-            self.lose(node);
-        }
+        let (pending, publishing) = (self.publishing.len(), &mut self.publishing);
+        let has_sent = self
+            .links
+            .fill(now, node, waker, || publishing.take(now, node));
         // `take` may also have refused messages, whose results are now pending.
-        moved || lost || self.publishing.len() < pending
-    }
-
-    fn relieve(&mut self, node: NodeId) {
-        if let Some(link) = self.links.get_mut(&node) {
-            link.full = false;
-        }
-    }
-
-    /// Opens the link to a node. Returns false if the view has no such node.
-    fn open(&mut self, node: NodeId) -> bool {
-        let Some(peer) = self.directory.peer(node) else {
-            return false;
-        };
-        let (drafts, requests) = mpsc::channel(PUBLISH_QUEUE);
-        let mut verdicts = peer.publish(requests);
-        self.links_opened += 1;
-        let link = self.links_opened;
-        let (inbox, end) = (self.inbox.clone(), self.inbox.clone());
-        let given_up = CancellationToken::new();
-        let reading = async move {
-            let mut batch = Vec::new();
-            while verdicts.recv_many(&mut batch, PUBLISH_QUEUE).await > 0 {
-                let responses = std::mem::take(&mut batch);
-                inbox.put(Input::Verdicts {
-                    node,
-                    link,
-                    responses,
-                });
-            }
-        };
-        let reading = given_up.clone().run_until_cancelled_owned(reading);
-        let tasks = self.deps.tracker.without_panic_handler();
-        tasks.spawn_with_callback(reading, move |_| end.put(Input::LinkLost { node, link }));
-        self.links.insert(
-            node,
-            Link {
-                id: link,
-                drafts,
-                full: false,
-                pending_since: None,
-                given_up,
-            },
-        );
-        true
+        has_sent || self.publishing.len() < pending
     }
 
     /// Replaces the link to a reported leader if it is silent for all shards. A new link may work.
     fn give_up_silent(&mut self, now: Duration, node: NodeId) {
-        let silent = |link: &&Link| {
-            link.pending_since
-                .is_some_and(|since| now >= since + SILENCE_TIMEOUT)
-        };
-        if let Some(link) = self.links.get(&node).filter(silent) {
-            link.given_up.cancel();
+        if self.links.is_silent(now, node) {
             tracing::warn!(%node, "a publish link does not respond: opening another one");
-            self.lose(node);
+            self.lose(now, node);
         }
     }
 
-    fn lose(&mut self, node: NodeId) {
-        self.links.remove(&node);
+    fn lose(&mut self, now: Duration, node: NodeId) {
+        let unsent = self.links.close(node);
+        self.on_verdicts(now, unsent);
         self.deps.metrics.publish_links_lost.inc();
         tracing::debug!(%node, "a publish link ended");
-        self.publishing.link_lost(self.deps.clock.now(), node);
+        self.publishing.link_lost(now, node);
     }
 
     /// Completes every message, including those still in the inbox.

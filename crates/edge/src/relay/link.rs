@@ -10,8 +10,10 @@ use std::time::Duration;
 use fanfare_core::id::{NodeId, ShardId, Term};
 use fanfare_core::link::{Attach, AttachId, EdgeMessage, LeaderMessage, Live, Redirect};
 use fanfare_core::relay::{AttachmentTracker, DelayEstimator};
-use fanfare_host::Clock;
+use fanfare_host::{Cancelled, Clock};
+use fanfare_rpc::batch::Batches;
 use fanfare_rpc::peer::Peer;
+use futures_util::StreamExt as _;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -26,8 +28,6 @@ use crate::metrics::Metrics;
 const CREDIT_STEP: u64 = 64 << 10;
 /// The maximum number of attachments in one message.
 const BATCH: usize = 1_000;
-/// The maximum number of incoming messages that are handled together.
-const MAX_RECEIVED: usize = 64;
 /// A link with overdue responses is considered dead after this much silence. A leader sends a
 /// digest of its live topics every second.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -76,7 +76,7 @@ impl Link {
             metrics: deps.metrics.clone(),
             state: Mutex::new(state),
             news: Notify::new(),
-            given_up: CancellationToken::new(),
+            given_up: deps.stop.child_token(),
         });
         let (written, read) = (link.clone(), link.clone());
         let (tasks, relays) = (deps.tracker.without_panic_handler(), relays.clone());
@@ -235,20 +235,11 @@ impl Link {
         }
     }
 
-    async fn read(self: Arc<Self>, relays: Arc<Relays>, mut from: mpsc::Receiver<LeaderMessage>) {
-        let deps = relays.state.deps.clone();
-        let mut batch = Vec::new();
-        loop {
-            let count = tokio::select! {
-                biased;
-                () = deps.stop.cancelled() => 0,
-                () = self.given_up.cancelled() => 0,
-                count = from.recv_many(&mut batch, MAX_RECEIVED) => count,
-            };
-            if count == 0 {
-                break;
-            }
-            self.take(&relays, batch.drain(..), deps.clock.now());
+    async fn read(self: Arc<Self>, relays: Arc<Relays>, from: Batches<LeaderMessage>) {
+        let mut from = from.take_until(Cancelled::new(&self.given_up));
+        while let Some(batch) = from.next().await {
+            self.take(&relays, batch.into_iter(), self.clock.now());
+            tokio::task::coop::consume_budget().await;
         }
     }
 

@@ -30,3 +30,7 @@ pub(crate) fn prepare_accepted(stream: &TcpStream) {
 pub fn read_process_file(_pid: u32, _name: &str) -> io::Result<String> {
     Err(io::ErrorKind::Unsupported.into())
 }
+
+pub(crate) fn thread_times() -> Option<(Duration, Duration)> {
+    None
+}

@@ -33,3 +33,13 @@ pub(crate) fn prepare_accepted(_: &TcpStream) {}
 pub fn read_process_file(pid: u32, name: &str) -> io::Result<String> {
     std::fs::read_to_string(format!("/proc/{pid}/{name}"))
 }
+
+/// Returns for how long the calling thread has run, and for how long it has waited for a core.
+#[expect(clippy::disallowed_methods, reason = "not node storage")]
+pub(crate) fn thread_times() -> Option<(Duration, Duration)> {
+    let text = std::fs::read_to_string("/proc/thread-self/schedstat").ok()?;
+    let mut times = text
+        .split(' ')
+        .map(|nanos| nanos.parse().ok().map(Duration::from_nanos));
+    Some((times.next()??, times.next()??))
+}

@@ -1,12 +1,13 @@
-//! The queue of Raft calls for the task that owns their stream.
+//! The queue of Raft calls for their stream.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 
+use crate::batch::Outbox;
 use crate::pb::peer as pb;
 use crate::raft::RaftError;
 
@@ -20,13 +21,19 @@ pub(super) struct QueuedCall {
 }
 
 /// The calls to one generation of a node. Clones share the same queue.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct BatchQueue(pub(super) Arc<Inner>);
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Inner {
-    /// The channel to the task that owns the stream. It closes when that task ends.
-    pub(super) queue: Mutex<Option<mpsc::Sender<QueuedCall>>>,
+    /// The latest stream. Its outbox closes when it ends.
+    pub(super) stream: Mutex<Option<OpenStream>>,
     /// Set if this generation of the node does not support the stream.
     pub(super) unsupported: AtomicBool,
+}
+
+pub(super) struct OpenStream {
+    pub(super) calls: Arc<Outbox<QueuedCall>>,
+    /// Dropping this ends the stream.
+    pub(super) _in_use: oneshot::Sender<()>,
 }

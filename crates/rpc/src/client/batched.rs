@@ -1,24 +1,28 @@
 //! Sends small Raft calls of all local replicas to another node over one stream. Calls that are ready
 //! at the same time share a message.
+//!
+//! The call's own task takes them from the queue, and one task for each stream reads the responses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use fanfare_core::coalescing::Coalescing;
-use tokio::sync::{mpsc, oneshot};
-use tokio_stream::wrappers::ReceiverStream;
+use futures_util::StreamExt as _;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, oneshot};
 use tonic::{Request, Streaming};
 
+use crate::batch::{Outbox, gathered};
 use crate::convert::raft::response_from_pb;
 use crate::pb::peer as pb;
 use crate::pb::peer::raft_client::RaftClient;
 use crate::raft::{Batched, RaftError};
 
-use super::batch_queue::{BatchQueue, BatchedResult, QueuedCall};
+use super::batch_queue::{BatchQueue, BatchedResult, OpenStream, QueuedCall};
 use super::failure::Failure;
 use super::lane::Connection;
+use super::link::Body;
 use super::remote::{RaftLane, Remote};
 
 /// The maximum number of queued calls. Further ones fail as if they had been lost.
@@ -26,12 +30,6 @@ const MAX_QUEUED: usize = 2_048;
 /// The maximum number of unanswered calls, including those that their callers have abandoned.
 /// Further ones fail.
 const MAX_PENDING: usize = 4_096;
-/// The maximum number of calls per message. At 32 KiB each, they fit into `MAX_MESSAGE`.
-const MAX_BATCH: usize = 512;
-/// The maximum number of messages buffered for the connection.
-const MAX_BUFFERED_MESSAGES: usize = 2;
-/// The maximum number of yields to other tasks, so that their calls can join the batch.
-const MAX_YIELDS: usize = 4;
 
 impl Remote {
     /// Sends a call and waits for the response. Returns `None`, without sending it, if the
@@ -65,173 +63,180 @@ impl Remote {
         }
     }
 
-    /// Queues a call for the task that owns the stream, and starts that task if necessary.
-    fn enqueue(&self, kind: Batched, lane: RaftLane, waiting: QueuedCall) -> Result<(), RaftError> {
+    /// Queues a call for the stream, and opens that if necessary.
+    fn enqueue(&self, kind: Batched, lane: RaftLane, call: QueuedCall) -> Result<(), RaftError> {
+        let mut stream = self.queue_of(kind, lane).0.0.stream.lock();
+        let open = match stream.take().filter(|open| !open.calls.is_closed()) {
+            Some(open) => open,
+            None => self.open_stream(kind, lane)?,
+        };
+        let (calls, mut call) = (&stream.insert(open).calls, Some(call));
+        match calls.fill(MAX_QUEUED, None, || call.take()) {
+            0 if calls.is_closed() => Err(ended()),
+            0 => Err(too_many()),
+            _ => Ok(()),
+        }
+    }
+
+    fn open_stream(&self, kind: Batched, lane: RaftLane) -> Result<OpenStream, RaftError> {
         let (BatchQueue(inner), timeout) = self.queue_of(kind, lane);
-        let mut queue = inner.queue.lock();
-        let waiting = match queue.as_ref().map(mpsc::Sender::try_reserve) {
-            Some(Ok(permit)) => {
-                permit.send(waiting);
-                return Ok(());
-            }
-            Some(Err(mpsc::error::TrySendError::Full(()))) => return Err(too_many()),
-            Some(Err(mpsc::error::TrySendError::Closed(()))) | None => waiting,
-        };
-        let (frames, messages) = mpsc::channel(MAX_BUFFERED_MESSAGES);
-        let request = self.request(ReceiverStream::new(messages))?;
-        let (sender, receiver) = mpsc::channel(MAX_QUEUED);
-        // This cannot fail, because the channel is new and empty.
-        drop(sender.try_send(waiting));
-        *queue = Some(sender);
-        let task = Task {
-            queue: receiver,
-            frames,
-            pending: BTreeMap::new(),
-            number: 0,
+        let (calls, queued) = Outbox::new(|queued: &QueuedCall| queued.call.body.len() as u64);
+        let (calls, sent) = (Arc::new(calls), Arc::new(Sent::default()));
+        let numbering = Arc::clone(&sent);
+        let request = self.request(Body(
+            gathered(queued)
+                .map(move |batch| numbering.add(batch))
+                .boxed(),
+        ))?;
+        let (in_use, unused) = oneshot::channel();
+        let reader = Reader {
+            calls: Arc::clone(&calls),
+            sent,
             timeout,
+            result: Some(Err(ended())),
         };
-        // Do not capture `self`, which would keep the queue open.
+        // Do not capture `self`, which would keep the stream in use.
         let (client, inner) = (self.raft(lane), Arc::downgrade(inner));
         self.dialer.tasks.without_panic_handler().spawn(async move {
-            task.run(client, request, || {
-                if let Some(inner) = inner.upgrade() {
-                    inner.unsupported.store(true, Ordering::Release);
-                }
-            })
-            .await;
+            let mut reader = reader;
+            tokio::select! { biased;
+                _ = unused => {}
+                result = reader.run(client, request) => reader.result = result,
+            }
+            if let Some(inner) = inner.upgrade().filter(|_| reader.result.is_none()) {
+                inner.unsupported.store(true, Ordering::Release);
+            }
         });
-        Ok(())
+        Ok(OpenStream {
+            calls,
+            _in_use: in_use,
+        })
     }
 }
 
-/// The state of the task that owns one stream.
-struct Task {
-    queue: mpsc::Receiver<QueuedCall>,
-    frames: mpsc::Sender<pb::RaftCalls>,
+/// The calls that a stream has taken from its queue.
+#[derive(Default)]
+struct Sent {
+    state: Mutex<SentState>,
+    /// Notified when a call is sent while the reader's timer is not running.
+    needs_timer: Notify,
+}
+
+#[derive(Default)]
+struct SentState {
     pending: BTreeMap<u64, oneshot::Sender<BatchedResult>>,
     number: u64,
-    /// How long the other node may stay silent while a response is outstanding.
-    timeout: Duration,
+    is_timed: bool,
+    /// Once the stream has ended, the result for the calls that it was about to send.
+    end: Option<BatchedResult>,
 }
 
-impl Task {
-    /// Runs until the stream ends or all senders are gone, then fails the remaining calls.
-    async fn run(
-        mut self,
-        mut client: RaftClient<Connection>,
-        request: Request<ReceiverStream<pb::RaftCalls>>,
-        mark_unsupported: impl FnOnce(),
-    ) {
-        let opening = tokio::time::timeout(self.timeout, client.heartbeats(request));
-        let response: BatchedResult = match opening.await {
-            Ok(Ok(opened)) => Some(Err(self.exchange(opened.into_inner()).await)),
-            Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => {
-                mark_unsupported();
-                None
+impl Sent {
+    /// Numbers the calls of a message. It leaves out those whose callers have gone, and fails those
+    /// that exceed the limit.
+    fn add(&self, batch: Vec<QueuedCall>) -> pb::RaftCalls {
+        let mut state = self.state.lock();
+        let mut calls = Vec::with_capacity(batch.len());
+        for QueuedCall { call, answer } in batch {
+            if let Some(end) = &state.end {
+                respond(answer, end.clone());
+            } else if state.pending.len() >= MAX_PENDING {
+                respond(answer, Some(Err(too_many())));
+            } else if !answer.is_closed() {
+                state.number += 1;
+                let (number, call) = (state.number, Some(call));
+                state.pending.insert(number, answer);
+                calls.push(pb::raft_calls::Numbered { number, call });
             }
-            Ok(Err(status)) => Some(Err(Failure::from(status).into())),
-            Err(_) => Some(Err(RaftError::Timeout)),
-        };
-        self.queue.close();
-        while let Some(waiting) = self.queue.recv().await {
-            respond(waiting.answer, response.clone());
         }
-        for (_, waiting) in self.pending {
-            respond(waiting, response.clone());
+        if !std::mem::replace(&mut state.is_timed, true) {
+            self.needs_timer.notify_one();
+        }
+        pb::RaftCalls { calls }
+    }
+
+    fn on_responses(&self, pb::RaftAnswers { answers }: pb::RaftAnswers) {
+        for pb::raft_answers::Numbered { number, answer } in answers {
+            // Each number is answered once. Ignore unknown and repeated ones.
+            let waiting = self.state.lock().pending.remove(&number);
+            if let Some(waiting) = waiting {
+                let answer = answer.unwrap_or(pb::RaftAnswer { result: None });
+                respond(waiting, Some(response_from_pb(answer)));
+            }
         }
     }
 
-    /// Sends batches and delivers responses until the stream ends or all senders are gone. Returns
-    /// the error for the remaining calls.
-    async fn exchange(&mut self, mut responses: Streaming<pb::RaftAnswers>) -> RaftError {
-        let frames = self.frames.clone();
-        let mut next = Vec::with_capacity(MAX_BATCH);
-        let mut coalescing = Coalescing::default();
+    /// Returns true if responses are outstanding. Otherwise the next call asks for a timer.
+    fn keeps_timer(&self) -> bool {
+        let mut state = self.state.lock();
+        state.is_timed = !state.pending.is_empty();
+        state.is_timed
+    }
+}
+
+/// Reads the responses of one stream. Dropping it ends the stream, and fails the remaining calls.
+struct Reader {
+    calls: Arc<Outbox<QueuedCall>>,
+    sent: Arc<Sent>,
+    /// How long the other node may stay silent while a response is outstanding.
+    timeout: Duration,
+    /// The result for the remaining calls.
+    result: BatchedResult,
+}
+
+impl Reader {
+    /// Runs until the stream ends, and returns the result for the remaining calls.
+    async fn run(
+        &self,
+        mut client: RaftClient<Connection>,
+        request: Request<Body<pb::RaftCalls>>,
+    ) -> BatchedResult {
+        match tokio::time::timeout(self.timeout, client.heartbeats(request)).await {
+            Ok(Ok(opened)) => Some(Err(self.read(opened.into_inner()).await)),
+            Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => None,
+            Ok(Err(status)) => Some(Err(Failure::from(status).into())),
+            Err(_) => Some(Err(RaftError::Timeout)),
+        }
+    }
+
+    async fn read(&self, mut responses: Streaming<pb::RaftAnswers>) -> RaftError {
         // A single timer checks for progress, and runs only while responses are outstanding.
         let mut timer = std::pin::pin!(tokio::time::sleep(self.timeout));
-        let (mut timer_running, mut got_response) = (false, false);
+        let (mut is_timed, mut got_response) = (false, false);
         loop {
-            if !timer_running && !self.pending.is_empty() {
-                timer.set(tokio::time::sleep(self.timeout));
-                (timer_running, got_response) = (true, false);
-            }
             tokio::select! { biased;
+                () = self.sent.needs_timer.notified(), if !is_timed => is_timed = true,
                 incoming = responses.message() => match incoming {
                     Ok(Some(message)) => {
                         got_response = true;
-                        self.handle_responses(message);
+                        self.sent.on_responses(message);
+                        continue;
                     }
                     Ok(None) => return ended(),
                     Err(status) => return Failure::from(status).into(),
                 },
-                () = &mut timer, if timer_running => {
-                    if !got_response && !self.pending.is_empty() {
+                () = &mut timer, if is_timed => {
+                    is_timed = self.sent.keeps_timer();
+                    if is_timed && !got_response {
                         return RaftError::Timeout;
                     }
-                    timer_running = false;
-                }
-                permit = frames.reserve(), if !next.is_empty() => {
-                    let Ok(permit) = permit else { return ended() };
-                    let calls = next.drain(..).filter_map(|waiting| self.register_call(waiting));
-                    let calls = calls.collect();
-                    permit.send(pb::RaftCalls { calls });
-                }
-                count = self.queue.recv_many(&mut next, MAX_BATCH), if next.is_empty() => {
-                    if count == 0 {
-                        return ended();
-                    }
-                    if coalescing.should_wait() {
-                        self.gather(&mut next).await;
-                    }
-                    coalescing.record(next.len());
                 }
             }
+            timer.set(tokio::time::sleep(self.timeout));
+            got_response = false;
         }
     }
+}
 
-    /// Yields to other tasks that are about to send, and adds their calls to the batch.
-    async fn gather(&mut self, next: &mut Vec<QueuedCall>) {
-        for _ in 0..MAX_YIELDS {
-            let known = next.len();
-            tokio::task::yield_now().await;
-            while next.len() < MAX_BATCH
-                && let Ok(more) = self.queue.try_recv()
-            {
-                next.push(more);
-            }
-            if next.len() == known {
-                return;
-            }
-        }
-    }
-
-    /// Assigns the call a number. Returns `None` if its caller has gone or too many are in flight.
-    fn register_call(
-        &mut self,
-        QueuedCall { call, answer }: QueuedCall,
-    ) -> Option<pb::raft_calls::Numbered> {
-        if answer.is_closed() {
-            return None;
-        }
-        if self.pending.len() >= MAX_PENDING {
-            respond(answer, Some(Err(too_many())));
-            return None;
-        }
-        self.number += 1;
-        self.pending.insert(self.number, answer);
-        Some(pb::raft_calls::Numbered {
-            number: self.number,
-            call: Some(call),
-        })
-    }
-
-    fn handle_responses(&mut self, pb::RaftAnswers { answers }: pb::RaftAnswers) {
-        for pb::raft_answers::Numbered { number, answer } in answers {
-            // Each number is answered once. Ignore unknown and repeated ones.
-            if let Some(waiting) = self.pending.remove(&number) {
-                let answer = answer.unwrap_or(pb::RaftAnswer { result: None });
-                respond(waiting, Some(response_from_pb(answer)));
-            }
+impl Drop for Reader {
+    fn drop(&mut self) {
+        let queued = self.calls.close().into_iter().map(|queued| queued.answer);
+        let mut state = self.sent.state.lock();
+        state.end = Some(self.result.clone());
+        let pending = std::mem::take(&mut state.pending);
+        drop(state);
+        for waiting in pending.into_values().chain(queued) {
+            respond(waiting, self.result.clone());
         }
     }
 }

@@ -63,7 +63,6 @@ pub(crate) struct Dialer {
 
 /// The connections to one generation of a node at one address.
 #[cfg(feature = "node")]
-#[derive(Clone)]
 pub(crate) struct Lanes {
     /// Raft's heartbeats, votes and other small requests.
     pub(crate) control: Lane,

@@ -1,65 +1,147 @@
-//! The edge's end of publish, delivery and presence links. Queued values are sent in batches,
-//! and drafts that were never sent are distinguished from those that the leader may have received.
+//! The edge's end of publish, delivery and presence links.
 
-use std::collections::VecDeque;
+use std::future::ready;
+use std::pin::Pin;
+use std::task::{Context, Poll};
 
-use fanfare_core::link::{
-    EdgeMessage, LeaderMessage, PublishReply, PublishRequest, Redirect, Verdict,
-};
+use fanfare_core::id::NodeId;
+use fanfare_core::link::{EdgeMessage, LeaderMessage, PublishReply, PublishRequest};
 use fanfare_core::presence::link::{ClaimRequest, Report};
-use futures_util::{StreamExt as _, stream};
-use tokio::sync::mpsc;
+use futures_util::future::{BoxFuture, FutureExt as _};
+use futures_util::stream::{self, BoxStream, Stream, StreamExt as _};
+use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::batch::{MAX_BYTES, batches, send_all};
+use crate::batch::{Batches, batches, send_all};
 use crate::convert::Malformed;
 use crate::convert::content::MetaCache;
 use crate::convert::link::{leader_message, request_to_pb};
 use crate::pb::peer as pb;
-use crate::peer::PUBLISH_QUEUE;
 
 use super::failure::Failure;
 use super::remote::Remote;
 
-/// The queue capacity of a delivery or presence link, in addition to the connection's buffers.
+/// The queue capacity of a presence link, in addition to the connection's buffers.
 pub(crate) const LINK_QUEUE: usize = 256;
 
-/// Runs a publish link until either side closes it. Drafts that were never sent get `Reroute`,
-/// because this attempt cannot have published them.
-pub(super) async fn publish(
-    remote: Remote,
-    mut drafts: mpsc::Receiver<PublishRequest>,
-    responses: mpsc::Sender<PublishReply>,
-) {
-    let (uplink, body) = mpsc::channel(1);
+/// Opens a publish link. The call's own task takes the drafts, and the caller reads the verdicts.
+pub(super) fn publish(remote: Remote, drafts: Batches<PublishRequest>) -> Batches<PublishReply> {
     // No draft is taken before the response headers arrive, so a call that fails has sent nothing.
-    let mut taken = VecDeque::new();
-    let opened = match remote.request(ReceiverStream::new(body)) {
-        Ok(call) => remote.open(remote.links().publish(call)).await,
-        Err(failure) => Err(failure),
+    let (open, opened) = oneshot::channel();
+    let drafts_once_open = once_open(opened.map(Result::ok).boxed());
+    let (body, reading) = while_read(drafts_once_open.map(|batch| pb::Drafts {
+        drafts: batch.iter().map(request_to_pb).collect(),
+    }));
+    let start = move |verdicts| {
+        // The body is gone only if the call has ended, which the verdicts report.
+        drop(open.send(drafts));
+        let decode = |batch: pb::Verdicts| {
+            batch
+                .verdicts
+                .into_iter()
+                .map(PublishReply::try_from)
+                .collect()
+        };
+        decoded("publish", verdicts, decode, reading)
     };
-    match opened {
-        Err(failure) => tracing::debug!(node = %remote.node, %failure, "publish link refused"),
-        Ok(verdicts) => {
-            let sending = forward_drafts(&mut drafts, &mut taken, uplink);
-            let receiving = forward(
-                "publish",
-                verdicts,
-                |batch| batch.verdicts,
-                PublishReply::try_from,
-                &responses,
-            );
-            exchange(sending, receiving).await;
-        }
+    let node = remote.node;
+    let opening = async move {
+        remote
+            .open(remote.links().publish(remote.request(body)?))
+            .await
+    };
+    once_open(
+        opening
+            .boxed()
+            .map(move |opened| unless_refused(node, "publish", opened).map(start))
+            .boxed(),
+    )
+}
+
+/// Opens a delivery link. The caller reads the leader's messages from the call itself.
+pub(super) fn deliver(
+    remote: Remote,
+    messages: mpsc::Receiver<EdgeMessage>,
+) -> Batches<LeaderMessage> {
+    let (body, reading) = while_read(batches(messages, |_| 0).map(|batch| pb::EdgeSays {
+        words: batch.into_iter().map(Into::into).collect(),
+    }));
+    let mut metas = MetaCache::default();
+    let decode = move |batch: pb::LeaderSays| {
+        let words = batch.words.into_iter();
+        words.map(|raw| leader_message(raw, &mut metas)).collect()
+    };
+    let (node, start) = (remote.node, move |incoming| {
+        decoded("delivery", incoming, decode, reading)
+    });
+    let opening = async move {
+        remote
+            .open(remote.links().deliver(remote.request(body)?))
+            .await
+    };
+    once_open(
+        opening
+            .boxed()
+            .map(move |opened| unless_refused(node, "delivery", opened).map(start))
+            .boxed(),
+    )
+}
+
+/// Returns the batches that `opening` gives, and ends if it gives none.
+fn once_open<T: Send + 'static>(opening: BoxFuture<'static, Option<Batches<T>>>) -> Batches<T> {
+    let batches = opening.map(|batches| batches.unwrap_or_else(|| stream::empty().boxed()));
+    batches.flatten_stream().boxed()
+}
+
+fn unless_refused<T>(node: NodeId, link: &'static str, opened: Result<T, Failure>) -> Option<T> {
+    opened
+        .map_err(|failure| tracing::debug!(%node, %failure, "{link} link refused"))
+        .ok()
+}
+
+/// The body of a streaming call. With the boxed stream's own type, the compiler cannot prove that the
+/// call's future is `Send`.
+pub(super) struct Body<T>(pub(super) BoxStream<'static, T>);
+
+impl<T> Stream for Body<T> {
+    type Item = T;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<T>> {
+        self.0.poll_next_unpin(cx)
     }
-    drafts.close();
-    let mut unsent = stream::iter(taken).chain(ReceiverStream::new(drafts));
-    while let Some(PublishRequest { seq, .. }) = unsent.next().await {
-        let verdict = Verdict::Reroute(Redirect::default());
-        if responses.send(PublishReply { seq, verdict }).await.is_err() {
-            break;
-        }
+}
+
+/// Ends the body of a call when it is dropped. The call's task would otherwise wait for the next
+/// value, although nobody reads the responses.
+struct Reading(stream::AbortHandle);
+
+impl Drop for Reading {
+    fn drop(&mut self) {
+        self.0.abort();
     }
+}
+
+fn while_read<T>(body: impl Stream<Item = T> + Send + 'static) -> (Body<T>, Reading) {
+    let (body, end) = stream::abortable(body);
+    (Body(body.boxed()), Reading(end))
+}
+
+/// Decodes the incoming batches, up to the first that is broken or malformed.
+fn decoded<Batch: 'static, T: Send + 'static>(
+    link: &'static str,
+    incoming: tonic::Streaming<Batch>,
+    mut decode: impl FnMut(Batch) -> Result<Vec<T>, Malformed> + Send + 'static,
+    reading: Reading,
+) -> Batches<T> {
+    let batches = incoming.scan(reading, move |_, batch| {
+        let batch = batch.map_err(|status| broke(link, &status)).ok();
+        ready(batch.and_then(|batch| decode(batch).map_err(|bad| malformed(link, &bad)).ok()))
+    });
+    batches.boxed()
+}
+
+fn broke(link: &'static str, status: &tonic::Status) {
+    tracing::debug!(code = %status.code(), why = status.message(), "{link} link broke");
 }
 
 /// Drives both directions until the receiving one ends.
@@ -71,31 +153,6 @@ pub(super) async fn exchange(
     tokio::select! { biased;
         () = &mut receiving => {}
         () = sending => receiving.await,
-    }
-}
-
-/// Sends drafts in batches. `taken` holds those that have left the queue but were not sent yet.
-async fn forward_drafts(
-    drafts: &mut mpsc::Receiver<PublishRequest>,
-    taken: &mut VecDeque<PublishRequest>,
-    uplink: mpsc::Sender<pb::Drafts>,
-) {
-    let mut waiting = Vec::new();
-    while let Ok(room) = uplink.reserve().await {
-        if taken.is_empty() {
-            if drafts.recv_many(&mut waiting, PUBLISH_QUEUE).await == 0 {
-                return;
-            }
-            taken.extend(waiting.drain(..));
-        }
-        let (mut batch, mut bytes) = (Vec::with_capacity(taken.len()), 0);
-        while bytes < MAX_BYTES
-            && let Some(request) = taken.pop_front()
-        {
-            bytes += request.draft.cost();
-            batch.push(request_to_pb(&request));
-        }
-        room.send(pb::Drafts { drafts: batch });
     }
 }
 
@@ -116,10 +173,7 @@ pub(super) async fn forward<Batch, Raw, T>(
         let batch = match batch {
             Ok(Some(batch)) => batch,
             Ok(None) => return,
-            Err(status) => {
-                tracing::debug!(code = %status.code(), why = status.message(), "{link} link broke");
-                return;
-            }
+            Err(status) => return broke(link, &status),
         };
         let mut error = None;
         let decoded = values(batch)
@@ -136,27 +190,6 @@ pub(super) async fn forward<Batch, Raw, T>(
 
 fn malformed(link: &'static str, bad: &Malformed) {
     tracing::warn!(link, %bad, "a node sent something that this one does not understand");
-}
-
-/// Runs a delivery link until either side closes it.
-pub(super) async fn deliver(
-    remote: Remote,
-    messages: mpsc::Receiver<EdgeMessage>,
-    to_edge: mpsc::Sender<LeaderMessage>,
-) {
-    let words = batches(messages, |_| 0).map(|batch| pb::EdgeSays {
-        words: batch.into_iter().map(Into::into).collect(),
-    });
-    let opened = match remote.request(words) {
-        Ok(call) => remote.open(remote.links().deliver(call)).await,
-        Err(failure) => Err(failure),
-    };
-    let mut metas = MetaCache::default();
-    let decode = |raw| leader_message(raw, &mut metas);
-    match opened {
-        Ok(incoming) => forward("delivery", incoming, |batch| batch.words, decode, &to_edge).await,
-        Err(failure) => tracing::debug!(node = %remote.node, %failure, "delivery link refused"),
-    }
 }
 
 /// Runs a presence link until either side closes it.

@@ -25,11 +25,12 @@ use futures_util::future::{BoxFuture, FutureExt as _, join};
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status};
 
+use crate::batch::Batches;
 use crate::convert::Malformed;
 use crate::convert::shard_topics::weigh_to_pb;
 use crate::convert::wire::Wire as _;
 use crate::pb::peer as pb;
-use crate::peer::{PUBLISH_QUEUE, Peer, Read, Replies, no_known_leader};
+use crate::peer::{Peer, Read, Replies, no_known_leader};
 use crate::topics::{Deletion, Preview, TopicCommand, TopicRow};
 
 use super::failure::{Failure, or_if_unknown};
@@ -99,11 +100,8 @@ impl Remote {
 }
 
 impl Peer for Remote {
-    fn publish(&self, drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishReply> {
-        let (responses, rx) = mpsc::channel(PUBLISH_QUEUE);
-        let tasks = self.dialer.tasks.without_panic_handler();
-        tasks.spawn(link::publish(self.clone(), drafts, responses));
-        rx
+    fn publish(&self, drafts: Batches<PublishRequest>) -> Batches<PublishReply> {
+        link::publish(self.clone(), drafts)
     }
 
     /// The receiver takes the edge's ID from the call's header.
@@ -111,11 +109,8 @@ impl Peer for Remote {
         &self,
         _edge: NodeId,
         messages: mpsc::Receiver<EdgeMessage>,
-    ) -> mpsc::Receiver<LeaderMessage> {
-        let (to_edge, rx) = mpsc::channel(LINK_QUEUE);
-        let tasks = self.dialer.tasks.without_panic_handler();
-        tasks.spawn(link::deliver(self.clone(), messages, to_edge));
-        rx
+    ) -> Batches<LeaderMessage> {
+        link::deliver(self.clone(), messages)
     }
 
     fn presence(

@@ -13,11 +13,11 @@ use tokio::sync::watch;
 use crate::identity::Local;
 use crate::peer::{Peer, Peers};
 
-use super::channel::{ClientSettings, Dialer, Lanes};
+use super::channel::{ClientSettings, Dialer};
 use super::failed_dials::FailedDials;
 use super::generations::{At, Generations};
 use super::lane::Lane;
-use super::remote::Remote;
+use super::remote::{Connections, Remote};
 
 /// The maximum number of addresses with a membership connection. Beyond it, the first is evicted.
 const MAX_DIALED: usize = 512;
@@ -41,7 +41,7 @@ struct Inner {
     dials: Arc<FailedDials>,
     generations: Generations,
     /// The connections to each node, with the most recently used last.
-    nodes: Mutex<BTreeMap<NodeId, Vec<(At, Lanes)>>>,
+    nodes: Mutex<BTreeMap<NodeId, Vec<(At, Remote)>>>,
     addresses: Mutex<BTreeMap<String, Lane>>,
     /// Set once no more connections may be opened.
     closed: AtomicBool,
@@ -154,21 +154,24 @@ impl PeerClients {
         let known = nodes.entry(at.node).or_default();
         let used = match known.iter().position(|(key, _)| key == at) {
             Some(place) => known.remove(place),
-            None => (at.clone(), dialer.lanes(&at.address)?),
+            None => {
+                let remote = Remote::new(Connections {
+                    node: at.node,
+                    generation: at.generation,
+                    lanes: dialer.lanes(&at.address)?,
+                    local: local.clone(),
+                    dialer: dialer.clone(),
+                    generations: generations.clone(),
+                });
+                (at.clone(), remote)
+            }
         };
-        let lanes = used.1.clone();
+        let remote = used.1.clone();
         known.push(used);
         if known.len() > MAX_GENERATIONS {
             known.remove(0);
         }
-        Some(Remote {
-            node: at.node,
-            generation: at.generation,
-            lanes,
-            local: local.clone(),
-            dialer: dialer.clone(),
-            generations: generations.clone(),
-        })
+        Some(remote)
     }
 
     /// Returns the connection for membership calls to `address`, or `None` if that is not

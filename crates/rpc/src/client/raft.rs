@@ -91,13 +91,14 @@ impl PeerClients {
     /// Opens a pipeline of calls on `route` to node `at`. Responses arrive in the order of
     /// `bodies`, and an error is the last one. With `bulk`, it uses the connection for large
     /// transfers, and otherwise that for appends.
-    pub fn raft_pipeline(
+    pub fn raft_pipeline<E: Send + 'static>(
         &self,
         at: &At,
         route: RaftRoute,
         bulk: bool,
         bodies: mpsc::Receiver<Bytes>,
-    ) -> mpsc::Receiver<Result<Bytes, RaftError>> {
+        to_error: fn(RaftError) -> E,
+    ) -> mpsc::Receiver<Result<Bytes, E>> {
         let (responses, rx) = mpsc::channel(PIPELINE);
         let remote = self.remote_at(at);
         self.calls().spawn(async move {
@@ -106,7 +107,7 @@ impl PeerClients {
                 None => Err(RaftError::UnknownNode),
             };
             if let Err(error) = ended
-                && responses.send(Err(error)).await.is_err()
+                && responses.send(Err(to_error(error))).await.is_err()
             {
                 tracing::trace!("a pipeline was dropped before it ended");
             }
@@ -126,12 +127,12 @@ async fn call_alone(
     response_from_pb(await_response(within, client.call(call)).await?)
 }
 
-async fn pipeline(
+async fn pipeline<E>(
     remote: Remote,
     route: RaftRoute,
     bulk: bool,
     bodies: mpsc::Receiver<Bytes>,
-    responses: &mpsc::Sender<Result<Bytes, RaftError>>,
+    responses: &mpsc::Sender<Result<Bytes, E>>,
 ) -> Result<(), RaftError> {
     let mut first = Some(pb::RaftRoute::from(route));
     let calls = ReceiverStream::new(bodies).map(move |body| pb::RaftCall {

@@ -1,5 +1,7 @@
 //! The connections to one generation of another node, and requests that carry this node's identity.
 
+use std::ops::Deref;
+use std::sync::Arc;
 use std::time::Duration;
 
 use fanfare_core::id::{Generation, NodeId};
@@ -22,9 +24,11 @@ pub(super) enum RaftLane {
     Bulk,
 }
 
-/// One generation of a node at one address.
+/// One generation of a node at one address. Each append clones it, so its parts share one allocation.
 #[derive(Clone)]
-pub(super) struct Remote {
+pub(super) struct Remote(Arc<Connections>);
+
+pub(super) struct Connections {
     pub(super) node: NodeId,
     pub(super) generation: Generation,
     pub(super) lanes: Lanes,
@@ -33,7 +37,19 @@ pub(super) struct Remote {
     pub(super) generations: Generations,
 }
 
+impl Deref for Remote {
+    type Target = Connections;
+
+    fn deref(&self) -> &Connections {
+        &self.0
+    }
+}
+
 impl Remote {
+    pub(super) fn new(connections: Connections) -> Self {
+        Self(Arc::new(connections))
+    }
+
     /// Builds a request with this node's identity header.
     pub(super) fn request<T>(&self, body: T) -> Result<tonic::Request<T>, Failure> {
         let header = self

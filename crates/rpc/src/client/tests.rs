@@ -24,12 +24,14 @@ use fanfare_core::testing::{self, draft, publish_request};
 use fanfare_core::view::{Command, NodeState, Outcome, View};
 use fanfare_host::Connector;
 use futures_util::future::{BoxFuture, FutureExt as _};
+use futures_util::stream::{self, BoxStream, StreamExt as _};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::{At, ClientSettings, PeerClients};
+use crate::batch::{Batches, Outbox, batches};
 use crate::identity::{Identity, Reason};
 use crate::members::{
     Adopt, AdoptError, CallError, Dial as _, Envelope, Heartbeat, JoinError, Members, NodeInfo,
@@ -61,6 +63,11 @@ struct Script {
     close: CancellationToken,
 }
 
+/// Returns the values of a link one at a time.
+fn each<T: Send + 'static>(batches: Batches<T>) -> BoxStream<'static, T> {
+    batches.flat_map(stream::iter).boxed()
+}
+
 fn receipt(draft: &Draft, offset: u64) -> Receipt {
     testing::receipt(&draft.topic, Position::new(7, offset))
 }
@@ -88,13 +95,14 @@ fn redirect(leader: u64) -> Redirect {
 }
 
 impl Peer for Script {
-    fn publish(&self, mut drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishReply> {
+    fn publish(&self, drafts: Batches<PublishRequest>) -> Batches<PublishReply> {
+        let mut drafts = each(drafts);
         let (responses, rx) = mpsc::channel(4);
         self.tasks.spawn(async move {
             let mut offset = 0;
             while let Some(PublishRequest {
                 seq, draft, shard, ..
-            }) = drafts.recv().await
+            }) = drafts.next().await
             {
                 if shard == ShardId(99) {
                     continue;
@@ -112,7 +120,7 @@ impl Peer for Script {
                 }
             }
         });
-        rx
+        batches(rx, |_| 0)
     }
 
     /// Sends a run of three messages after each attach, until the edge closes the link.
@@ -120,7 +128,7 @@ impl Peer for Script {
         &self,
         edge: NodeId,
         mut messages: mpsc::Receiver<EdgeMessage>,
-    ) -> mpsc::Receiver<LeaderMessage> {
+    ) -> Batches<LeaderMessage> {
         self.edges.lock().insert(edge);
         let (words, rx) = mpsc::channel(4);
         self.tasks.spawn(async move {
@@ -140,7 +148,7 @@ impl Peer for Script {
                 }
             }
         });
-        rx
+        batches(rx, |_| 0)
     }
 
     fn resume_from(
@@ -368,9 +376,14 @@ impl Pair {
     }
 
     /// Opens a publish link to node 2.
-    fn publish(&self) -> (mpsc::Sender<PublishRequest>, mpsc::Receiver<PublishReply>) {
+    fn publish(
+        &self,
+    ) -> (
+        mpsc::Sender<PublishRequest>,
+        BoxStream<'static, PublishReply>,
+    ) {
         let (drafts, rx) = mpsc::channel(16);
-        (drafts, self.peer(2).publish(rx))
+        (drafts, each(self.peer(2).publish(batches(rx, |_| 0))))
     }
 }
 
@@ -435,15 +448,9 @@ fn route(to: u64) -> RaftRoute {
 }
 
 /// Opens a publish link to `peer` with `count` drafts queued, and checks that none is sent.
-async fn assert_drafts_are_rerouted(peer: &dyn Peer, count: u64) {
-    let (drafts, rx) = mpsc::channel(16);
-    for seq in 0..count {
-        drafts.send(request(seq, 0)).await.unwrap();
-    }
-    let mut responses = peer.publish(rx);
-    for seq in 0..count {
-        let verdict = Verdict::Reroute(Redirect::default());
-        assert_eq!(responses.recv().await, Some(PublishReply { seq, verdict }));
-    }
-    assert_eq!(responses.recv().await, None);
+async fn assert_no_draft_is_taken(peer: &dyn Peer, count: usize) {
+    let (outbox, drafts) = Outbox::new(|_| 0);
+    outbox.fill(count, None, || Some(request(0, 0)));
+    assert_eq!(peer.publish(drafts).next().await, None);
+    assert_eq!(outbox.close().len(), count);
 }

@@ -3,28 +3,26 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use fanfare_core::id::NodeId;
+use fanfare_host::Cancelled;
 use futures_util::future::{BoxFuture, FutureExt as _};
-use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use tokio::sync::mpsc;
+use futures_util::stream::{self, BoxStream, FuturesUnordered, StreamExt as _};
+use parking_lot::Mutex;
 use tonic::metadata::MetadataMap;
 use tonic::{Status, Streaming};
 
+use crate::batch::gathered;
 use crate::convert::raft::response_to_pb;
 use crate::convert::required;
 use crate::identity::{Check, Local};
 use crate::pb::peer as pb;
 use crate::raft::{RaftError, RaftHandler, RaftRoute};
 
-/// The maximum number of response messages buffered for the connection.
-pub(super) const MAX_BUFFERED_MESSAGES: usize = 2;
-/// The maximum number of calls in progress plus unsent responses. At the limit, reading
-/// pauses.
+/// The maximum number of calls in progress. At the limit, reading pauses.
 const MAX_IN_PROGRESS: usize = 4_096;
-/// The maximum number of yields to other tasks, so that their responses can join the batch.
-const MAX_YIELDS: usize = 4;
 
 type Completed = (u64, RaftRoute, Result<Bytes, RaftError>);
 
@@ -63,37 +61,55 @@ impl BatchStream {
         }
     }
 
-    /// Serves the stream until the caller disconnects or is refused, or the endpoint closes.
-    pub(super) async fn serve(
+    /// Returns the responses, until the caller disconnects or is refused, or the endpoint closes.
+    /// Whoever polls them also reads and serves the calls.
+    pub(super) fn serve(
         mut self,
         mut incoming: Streaming<pb::RaftCalls>,
-        answers: mpsc::Sender<Result<pb::RaftAnswers, Status>>,
-        closed: impl Future<Output = ()>,
-    ) {
-        let mut closed = std::pin::pin!(closed);
-        loop {
-            tokio::select! { biased;
-                () = &mut closed => return,
-                permit = answers.reserve(), if !self.ready.is_empty() => {
-                    let Ok(permit) = permit else { return };
-                    let answers = std::mem::take(&mut self.ready);
-                    permit.send(Ok(pb::RaftAnswers { answers }));
-                }
-                Some(completed) = self.in_progress.next() => {
-                    self.on_completed(completed);
-                    self.gather().await;
-                }
-                calls = incoming.message(), if self.in_progress.len() + self.ready.len() < MAX_IN_PROGRESS => {
-                    // A connection error ends the stream.
-                    let Ok(Some(calls)) = calls else { return };
-                    match self.caller.check() {
-                        Ok(sender) => self.take(sender, calls),
-                        // A failed send only means that the caller is gone.
-                        Err(refused) => return drop(answers.send(Err(*refused)).await),
-                    }
-                }
-                () = answers.closed() => return,
+        mut closed: Cancelled,
+    ) -> BoxStream<'static, Result<pb::RaftAnswers, Status>> {
+        let refusal = Arc::new(Mutex::new(None));
+        let refused = Arc::clone(&refusal);
+        let answers = stream::poll_fn(move |cx| {
+            if closed.poll_unpin(cx).is_ready() {
+                return Poll::Ready(None);
             }
+            self.poll_answers(cx, &mut incoming).map(|answers| {
+                answers.unwrap_or_else(|status| {
+                    *refused.lock() = Some(Err(*status));
+                    None
+                })
+            })
+        });
+        let end = stream::poll_fn(move |_| Poll::Ready(refusal.lock().take()));
+        let answers = gathered(answers).map(|answers| Ok(pb::RaftAnswers { answers }));
+        answers.chain(end).boxed()
+    }
+
+    fn poll_answers(
+        &mut self,
+        cx: &mut Context<'_>,
+        incoming: &mut Streaming<pb::RaftCalls>,
+    ) -> Poll<Result<Option<Vec<pb::raft_answers::Numbered>>, Box<Status>>> {
+        loop {
+            while let Poll::Ready(Some((number, route, response))) =
+                self.in_progress.poll_next_unpin(cx)
+            {
+                self.busy.remove(&route);
+                self.respond(number, response);
+            }
+            if !self.ready.is_empty() {
+                return Poll::Ready(Ok(Some(std::mem::take(&mut self.ready))));
+            }
+            if self.in_progress.len() >= MAX_IN_PROGRESS {
+                return Poll::Pending;
+            }
+            // A connection error ends the stream.
+            let Some(Ok(calls)) = std::task::ready!(incoming.poll_next_unpin(cx)) else {
+                return Poll::Ready(Ok(None));
+            };
+            let sender = self.caller.check()?;
+            self.take(sender, calls);
         }
     }
 
@@ -119,33 +135,6 @@ impl BatchStream {
                     .boxed(),
             );
         }
-    }
-
-    /// Collects the finished responses, and yields to tasks that are about to finish.
-    async fn gather(&mut self) {
-        self.take_completed();
-        for _ in 0..MAX_YIELDS {
-            if self.in_progress.is_empty() {
-                return;
-            }
-            let known = self.ready.len();
-            tokio::task::yield_now().await;
-            self.take_completed();
-            if self.ready.len() == known {
-                return;
-            }
-        }
-    }
-
-    fn take_completed(&mut self) {
-        while let Some(Some(completed)) = self.in_progress.next().now_or_never() {
-            self.on_completed(completed);
-        }
-    }
-
-    fn on_completed(&mut self, (number, route, response): Completed) {
-        self.busy.remove(&route);
-        self.respond(number, response);
     }
 
     fn respond(&mut self, number: u64, response: Result<Bytes, RaftError>) {

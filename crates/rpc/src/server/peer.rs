@@ -1,20 +1,20 @@
 //! Serves the local broker's links and reads to the edges of other nodes.
 
+use std::future::ready;
 use std::sync::Arc;
 
 use fanfare_core::id::{NodeId, ShardId};
-use fanfare_core::link::{EdgeMessage, LeaderMessage, PageRequest, PublishRequest, ResumeRequest};
+use fanfare_core::link::{EdgeMessage, PageRequest, PublishRequest, ResumeRequest};
 use fanfare_core::pattern_link::{FollowUpdate, Followed, Matched, SingleEvent};
 use fanfare_core::presence::link::Report;
-use futures_util::stream::BoxStream;
+use futures_util::stream::{AbortHandle, Abortable, BoxStream};
 use futures_util::{Stream, StreamExt as _, stream};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::batch::{batches, send_all};
+use crate::batch::{batches, gathered, send_all};
 use crate::convert::content::MetaCache;
 use crate::convert::link::request;
 use crate::convert::shard_topics::weigh;
@@ -24,7 +24,7 @@ use crate::identity::{Check, Local};
 use crate::pb::peer as pb;
 use crate::pb::peer::bulk_server::Bulk;
 use crate::pb::peer::peer_server::Peer as Links;
-use crate::peer::{PUBLISH_QUEUE, Peer};
+use crate::peer::Peer;
 
 use super::call::Rpc;
 
@@ -56,27 +56,31 @@ impl PeerService {
         into: mpsc::Sender<T>,
         outgoing: impl Stream<Item = Out> + Send + 'static,
     ) -> Response<BoxStream<'static, Result<Out, Status>>> {
-        let broken = CancellationToken::new();
-        let token = broken.clone();
+        let (link, broken) = AbortHandle::new_pair();
+        let mut incoming = until_broken(incoming, link.clone()).boxed();
         self.tasks.spawn(async move {
-            let mut incoming = std::pin::pin!(incoming);
             while let Some(batch) = incoming.next().await {
-                match batch {
-                    Ok(batch) => {
-                        if !send_all(&into, batch).await {
-                            return token.cancel();
-                        }
-                    }
-                    Err(status) => {
-                        tracing::debug!(code = %status.code(), why = status.message(), "link broke");
-                        return token.cancel();
-                    }
+                if !send_all(&into, batch).await {
+                    return link.abort();
                 }
             }
         });
-        let outgoing = outgoing.take_until(broken.cancelled_owned());
-        Response::new(outgoing.map(Ok).boxed())
+        Response::new(Abortable::new(outgoing, broken).map(Ok).boxed())
     }
+}
+
+/// Returns the incoming batches up to the first error, which closes the whole `link`.
+fn until_broken<T>(
+    incoming: impl Stream<Item = Result<Vec<T>, Status>>,
+    link: AbortHandle,
+) -> impl Stream<Item = Vec<T>> {
+    incoming.scan(link, |link, batch| {
+        let batch = batch.inspect_err(|status| {
+            tracing::debug!(code = %status.code(), why = status.message(), "link broke");
+            link.abort();
+        });
+        ready(batch.ok())
+    })
 }
 
 #[tonic::async_trait]
@@ -93,12 +97,12 @@ impl Links for PeerService {
                 .collect::<Result<Vec<PublishRequest>, _>>()
                 .map_err(Status::from)
         });
-        let (drafts, rx) = mpsc::channel(PUBLISH_QUEUE);
-        let responses = self.peer.publish(rx);
-        let out = batches(responses, |_| MESSAGE_OVERHEAD).map(|batch| pb::Verdicts {
+        let (link, broken) = AbortHandle::new_pair();
+        let verdicts = self.peer.publish(until_broken(incoming, link).boxed());
+        let out = gathered(verdicts).map(|batch| pb::Verdicts {
             verdicts: batch.into_iter().map(Into::into).collect(),
         });
-        Ok(self.link(incoming, drafts, out))
+        Ok(Response::new(Abortable::new(out, broken).map(Ok).boxed()))
     }
 
     type DeliverStream = BoxStream<'static, Result<pb::LeaderSays, Status>>;
@@ -111,8 +115,7 @@ impl Links for PeerService {
             words.collect::<Result<Vec<_>, _>>().map_err(Status::from)
         });
         let (messages, rx) = mpsc::channel(LINK_QUEUE);
-        let words = self.peer.deliver(edge, rx);
-        let out = batches(words, cost).map(|batch| pb::LeaderSays {
+        let out = self.peer.deliver(edge, rx).map(|batch| pb::LeaderSays {
             words: batch.into_iter().map(Into::into).collect(),
         });
         Ok(self.link(incoming, messages, out))
@@ -258,18 +261,6 @@ impl Links for PeerService {
         let (_, call) = self.verify_call(call)?;
         let (shard, request) = call.try_into()?;
         Ok(Response::new(self.peer.usage(shard, request).await.into()))
-    }
-}
-
-fn cost(word: &LeaderMessage) -> u64 {
-    use fanfare_core::link::Live;
-    match word {
-        LeaderMessage::Run(_, run, _) => MESSAGE_OVERHEAD + run.cost(),
-        LeaderMessage::Attached(attached) => match &attached.live {
-            Live::Yes(run) => MESSAGE_OVERHEAD + run.cost(),
-            Live::No => MESSAGE_OVERHEAD,
-        },
-        LeaderMessage::Ended(..) | LeaderMessage::Digest { .. } => MESSAGE_OVERHEAD,
     }
 }
 

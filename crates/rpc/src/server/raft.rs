@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use fanfare_host::Cancelled;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use tokio::sync::mpsc;
@@ -17,7 +18,7 @@ use crate::pb::peer as pb;
 use crate::pb::peer::raft_server::Raft;
 use crate::raft::{RaftHandler, RaftRoute};
 
-use super::batched::{BatchStream, Caller, MAX_BUFFERED_MESSAGES};
+use super::batched::{BatchStream, Caller};
 use super::call::Rpc;
 
 /// The capacity of a pipeline's request and response queues.
@@ -93,13 +94,9 @@ impl Raft for RaftService {
             metadata: call.metadata().clone(),
         };
         caller.check().map_err(|refused| *refused)?;
-        let (responses, out) = mpsc::channel(MAX_BUFFERED_MESSAGES);
-        let (stream, incoming) = (
-            BatchStream::new(self.service.clone(), caller),
-            call.into_inner(),
-        );
-        let closed = self.close.clone().cancelled_owned();
-        self.tasks.spawn(stream.serve(incoming, responses, closed));
-        Ok(Response::new(ReceiverStream::new(out).boxed()))
+        let stream = BatchStream::new(self.service.clone(), caller);
+        Ok(Response::new(
+            stream.serve(call.into_inner(), Cancelled::new(&self.close)),
+        ))
     }
 }

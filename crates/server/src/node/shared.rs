@@ -114,7 +114,6 @@ impl Shared {
         let wire = RaftTransport {
             routes: routes.clone(),
             clients: peers.clone(),
-            tasks: base.tracker.without_panic_handler(),
         };
         let groups = GroupDeps {
             store,

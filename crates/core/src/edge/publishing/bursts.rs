@@ -1,8 +1,8 @@
 //! Sends the drafts of a busy edge in bursts.
 //!
-//! A leader with time to spare proposes whatever arrives at once, and each small entry costs every
-//! replica CPU time. An edge with many drafts in flight therefore holds new ones back until most of
-//! its previous burst is acknowledged. If there are many shards, they take turns.
+//! Each small entry costs every replica CPU time. An edge with a busy CPU and many drafts in flight
+//! therefore holds new ones back until most of its previous burst is acknowledged. If there are many
+//! shards, they take turns.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -38,6 +38,7 @@ pub(super) struct Bursts {
     pub(super) busy: usize,
     /// The total [`weight`] of the drafts without a result.
     pub(super) load: usize,
+    is_cpu_busy: bool,
     waiting: VecDeque<ShardId>,
     /// The last sequence number before the current burst.
     after_seq: u64,
@@ -51,6 +52,7 @@ impl Default for Bursts {
         Self {
             busy: BUSY,
             load: 0,
+            is_cpu_busy: true,
             waiting: VecDeque::new(),
             after_seq: 0,
             finished: 0,
@@ -61,6 +63,10 @@ impl Default for Bursts {
 }
 
 impl Bursts {
+    fn is_busy(&self) -> bool {
+        self.is_cpu_busy && self.load > self.busy
+    }
+
     /// Records that the request with this sequence number has its result.
     pub(super) fn on_finished(&mut self, seq: u64) {
         self.finished += u64::from(seq > self.after_seq);
@@ -73,6 +79,11 @@ impl Bursts {
 }
 
 impl Publishing {
+    /// Records whether the node's CPU is busy. While it is not, no draft waits for a burst.
+    pub fn set_cpu_busy(&mut self, is_busy: bool) {
+        self.bursts.is_cpu_busy = is_busy;
+    }
+
     /// Returns true if the shard's newest drafts wait for a burst.
     pub fn awaits_burst(&self, shard: ShardId) -> bool {
         let row = self.shards.get(&shard);
@@ -91,7 +102,7 @@ impl Publishing {
 
     /// If this edge is busy, holds the shard's drafts from `ticket` on for a later burst.
     pub(super) fn hold_if_busy(&mut self, shard: ShardId, ticket: Ticket) {
-        let is_busy = self.bursts.load > self.bursts.busy;
+        let is_busy = self.bursts.is_busy();
         let row = self.shards.entry(shard).or_default();
         if is_busy && row.held_from.is_none() {
             row.held_from = Some(ticket);
@@ -102,7 +113,7 @@ impl Publishing {
     /// Starts the next burst once three quarters of the current one have their results, or after
     /// twice the time that the first third took. The rest may belong to a slow leader.
     pub(super) fn start_burst_if_due(&mut self, now: Duration) {
-        let (is_busy, bursts) = (self.bursts.load > self.bursts.busy, &mut self.bursts);
+        let (is_busy, bursts) = (self.bursts.is_busy(), &mut self.bursts);
         let sent = self.next_seq - bursts.after_seq;
         if bursts.finished > 0 && 3 * bursts.finished >= sent {
             let as_long_again = now + now.saturating_sub(bursts.started);

@@ -15,6 +15,7 @@ use super::work::{Decision, Response, Standing, Ticket, Work, refuse, verdict};
 use crate::id::Term;
 use crate::injected::bug;
 use crate::link::{Redirect, Verdict};
+use crate::message::Draft;
 use crate::rule::{Class, RuleTable};
 use crate::shard::{Batch, DraftOutcome, Outcome, Shard};
 use held::Held;
@@ -31,8 +32,6 @@ pub struct NextBatch {
     pub batch: Batch,
     /// How long to wait for its result.
     pub within: Duration,
-    /// True if no other batch is in flight.
-    pub is_alone: bool,
 }
 
 /// How a batch ended.
@@ -88,6 +87,8 @@ struct InFlight<T> {
     id: BatchId,
     /// `None` marks a draft that has timed out and already has its response.
     works: Vec<Option<Work<T>>>,
+    /// The total of their `Draft::cost`.
+    bytes: u64,
     end: Option<BatchEnd>,
 }
 
@@ -98,8 +99,10 @@ impl<T: Ticket> Drafts<T> {
     pub const MAX_DRAFTS: usize = queue::MAX_DRAFTS;
     /// More than the bytes that a log entry with one draft needs besides the payload.
     const ENVELOPE: usize = 16 << 10;
-    /// Maximum number of batches in flight. The next batch fills in the meantime.
-    const MAX_IN_FLIGHT: usize = 2;
+    /// This many batches may be in flight whatever their size. The next batch fills in the meantime.
+    const MIN_IN_FLIGHT: usize = 2;
+    /// Small batches may be this many, which is twice the number of rounds that overlap.
+    const MAX_IN_FLIGHT: usize = 32;
     /// Maximum wait for the result of a batch, regardless of the publishers' timeouts.
     const MAX_WAIT: Duration = Duration::from_secs(60);
 
@@ -184,8 +187,7 @@ impl<T: Ticket> Drafts<T> {
         if !self.may_propose() {
             return None;
         }
-        let is_alone = self.none_in_flight();
-        self.lost_majority &= !is_alone;
+        self.lost_majority = false;
         let mut taken = self.queue.take_batch().into_iter();
         let most = taken.len();
         let (mut works, mut drafts) = (Vec::with_capacity(most), Vec::with_capacity(most));
@@ -222,19 +224,24 @@ impl<T: Ticket> Drafts<T> {
         }
         let id = BatchId(self.next);
         self.next += 1;
-        let end = None;
-        self.in_flight.push_back(InFlight { id, works, end });
+        let (bytes, end) = (drafts.iter().map(Draft::cost).sum(), None);
+        self.in_flight.push_back(InFlight {
+            id,
+            works,
+            bytes,
+            end,
+        });
         Some(NextBatch {
             id,
             batch: Batch { wall_ms, drafts },
             within,
-            is_alone,
         })
     }
 
     /// Records the result of a batch. [`Self::next_responses`] returns responses in batch order.
     pub fn record_end(&mut self, id: BatchId, end: BatchEnd) {
         if let Some(batch) = self.in_flight.iter_mut().find(|batch| batch.id == id) {
+            self.lost_majority |= matches!(end, BatchEnd::NoQuorum);
             batch.end = Some(end);
         }
     }
@@ -278,7 +285,6 @@ impl<T: Ticket> Drafts<T> {
                 "sent to the replicas, but no result in time",
             )),
             BatchEnd::NoQuorum => {
-                self.lost_majority = true;
                 let refused = |work| refuse(work, refusals::no_quorum(false)).into();
                 works.into_iter().flatten().map(refused).collect()
             }
@@ -351,8 +357,15 @@ impl<T: Ticket> Drafts<T> {
     /// Returns true if drafts are queued and a batch may be proposed now.
     pub fn may_propose(&self) -> bool {
         let waits = self.awaits_rules() || (self.lost_majority && !self.none_in_flight());
-        let has_room = self.in_flight.len() < Self::MAX_IN_FLIGHT;
-        self.is_ready && !self.queue.is_empty() && has_room && !waits
+        self.is_ready && !self.queue.is_empty() && !waits && self.has_room()
+    }
+
+    /// A shard that is limited by bytes gains nothing from more batches in flight, and its drafts must
+    /// wait here, where they count as a backlog.
+    fn has_room(&self) -> bool {
+        let bytes = || self.in_flight.iter().map(|batch| batch.bytes).sum::<u64>();
+        let count = self.in_flight.len();
+        count < Self::MIN_IN_FLIGHT || (count < Self::MAX_IN_FLIGHT && bytes() < Self::MAX_BYTES)
     }
 
     fn len(&self) -> usize {

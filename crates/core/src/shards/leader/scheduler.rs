@@ -3,12 +3,20 @@
 //! They propose together, in rounds. The entries of a round then share one sync on each node and
 //! one message to each follower, and the drafts that arrive during a round fill the batches of the
 //! next. The busier a node is, the longer its rounds take, and the less each draft costs.
+//!
+//! That saves CPU time, so a round waits for the previous one only while the CPU is busy. Otherwise
+//! rounds overlap, and are only spread over the time that a commit takes.
 
 use std::time::Duration;
 
+use crate::coalescing::Coalescing;
+
 /// Identifies a round.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RoundId(u64);
+pub struct RoundId {
+    number: u64,
+    started: Duration,
+}
 
 /// What the caller of [`Scheduler::next`] does next.
 #[derive(Debug, PartialEq, Eq)]
@@ -28,10 +36,12 @@ pub struct Scheduler<S> {
     round: RoundId,
     /// The number of turns of the current round that must still end before the next may start.
     missing: usize,
-    started: Duration,
-    /// How long after `started` the next round starts even if turns are missing. It follows the
-    /// duration of recent rounds, so that a slow shard delays quick ones only briefly.
+    /// While the CPU is busy, how long a round delays the next even if turns are missing. It follows
+    /// the duration of recent rounds, so that a slow shard delays quick ones only briefly.
     limit: Duration,
+    /// A moving average of the time that a turn takes.
+    turn_time: Duration,
+    coalescing: Coalescing,
 }
 
 impl<S> Default for Scheduler<S> {
@@ -40,8 +50,9 @@ impl<S> Default for Scheduler<S> {
             waiting: Vec::new(),
             round: RoundId::default(),
             missing: 0,
-            started: Duration::ZERO,
             limit: Self::MAX_LIMIT,
+            turn_time: Duration::ZERO,
+            coalescing: Coalescing::default(),
         }
     }
 }
@@ -50,6 +61,26 @@ impl<S> Scheduler<S> {
     /// The bounds on how long a round may delay the next.
     const MIN_LIMIT: Duration = Duration::from_millis(4);
     const MAX_LIMIT: Duration = Duration::from_millis(50);
+
+    /// While the CPU is free, about this many rounds overlap. Without such a pace, a burst of small
+    /// batches would fill a shard's window, and later drafts would wait for a whole commit.
+    const OVERLAP: u32 = 16;
+    /// A timer cannot keep a shorter pace than this, so such rounds start at once.
+    const MIN_PACE: Duration = Duration::from_millis(1);
+    /// A turn counts as at most this long, so that a stalled shard hardly slows down the pace.
+    const MAX_TURN_TIME: Duration = Duration::from_millis(200);
+
+    /// Starts a round for the calling shard alone, unless it has to wait or others may join it.
+    pub fn start_at_once(&mut self, now: Duration, is_cpu_busy: bool) -> Option<RoundId> {
+        let waits = !self.waiting.is_empty() || now < self.next_start(is_cpu_busy);
+        (!waits && !self.should_gather(is_cpu_busy)).then(|| self.start(now, 1, is_cpu_busy))
+    }
+
+    /// Returns true if the node's ready tasks should run before the next round starts, so that the
+    /// drafts which it has already received get to their shards.
+    pub fn should_gather(&self, is_cpu_busy: bool) -> bool {
+        is_cpu_busy && self.coalescing.should_wait()
+    }
 
     /// Records that a shard has a batch to propose. Returns true if it is the first to wait.
     pub fn request(&mut self, shard: S) -> bool {
@@ -60,35 +91,55 @@ impl<S> Scheduler<S> {
     /// Records that a shard's batch has ended, or that it had none. Returns true if that lets the
     /// next round start.
     pub fn end_turn(&mut self, round: RoundId, now: Duration) -> bool {
+        let took = now.saturating_sub(round.started);
+        self.turn_time = (self.turn_time * 3 + took.min(Self::MAX_TURN_TIME)) / 4;
         if round != self.round || self.missing == 0 {
             return false;
         }
         self.missing -= 1;
         if self.missing == 0 {
-            let took = now.saturating_sub(self.started);
             self.limit = (took * 4).clamp(Self::MIN_LIMIT, Self::MAX_LIMIT);
         }
         self.missing == 0 && !self.waiting.is_empty()
     }
 
-    /// Starts a round if shards are waiting and half of the previous round's turns have ended. The
-    /// others may belong to shards with slow replicas, which must not slow down the rest.
-    pub fn next(&mut self, now: Duration) -> Next<S> {
+    /// Starts a round if shards are waiting and the previous round allows it.
+    pub fn next(&mut self, now: Duration, is_cpu_busy: bool) -> Next<S> {
         if self.waiting.is_empty() {
             return Next::Idle;
         }
-        if self.missing > 0 {
-            let deadline = self.started + self.limit;
-            if now < deadline {
-                return Next::WaitUntil(deadline);
-            }
+        let start = self.next_start(is_cpu_busy);
+        if now < start {
+            return Next::WaitUntil(start);
+        }
+        let round = self.start(now, self.waiting.len(), is_cpu_busy);
+        Next::Round(round, std::mem::take(&mut self.waiting))
+    }
+
+    /// Returns the time from which the next round may start.
+    fn next_start(&self, is_cpu_busy: bool) -> Duration {
+        let pace = self.turn_time / Self::OVERLAP;
+        match (self.missing, is_cpu_busy) {
+            (1.., true) => self.round.started + self.limit,
+            (1.., false) if pace >= Self::MIN_PACE => self.round.started + pace,
+            (0, _) | (1.., false) => Duration::ZERO,
+        }
+    }
+
+    /// The next round may start once half of these turns have ended. The others may belong to shards
+    /// with slow replicas, which must not slow down the rest.
+    fn start(&mut self, now: Duration, turns: usize, is_cpu_busy: bool) -> RoundId {
+        if self.missing > 0 && is_cpu_busy {
             // The whole node may have become slower.
             self.limit = (self.limit * 2).min(Self::MAX_LIMIT);
         }
-        self.round.0 += 1;
-        self.missing = self.waiting.len().div_ceil(2);
-        self.started = now;
-        Next::Round(self.round, std::mem::take(&mut self.waiting))
+        self.coalescing.record(turns);
+        self.missing = turns.div_ceil(2);
+        self.round = RoundId {
+            number: self.round.number + 1,
+            started: now,
+        };
+        self.round
     }
 }
 

@@ -17,6 +17,7 @@ use fanfare_core::pattern_link::{FollowUpdate, Followed, MatchRequest, Matches, 
 use fanfare_core::position::Position;
 use fanfare_core::rule::Slow;
 use fanfare_core::shard::RuleReport;
+use fanfare_rpc::batch::Batches;
 use fanfare_rpc::peer::{Peer, Peers, Read};
 use fanfare_rpc::topics::{Preview, TopicCommand, TopicRow};
 use futures_util::future::join_all;
@@ -66,11 +67,11 @@ impl Peer for Distant {
         self.delay(self.0.matching(request), |page| page.items.len())
     }
 
-    fn publish(&self, drafts: Receiver<PublishRequest>) -> Receiver<PublishReply> {
+    fn publish(&self, drafts: Batches<PublishRequest>) -> Batches<PublishReply> {
         self.0.publish(drafts)
     }
 
-    fn deliver(&self, edge: NodeId, messages: Receiver<EdgeMessage>) -> Receiver<LeaderMessage> {
+    fn deliver(&self, edge: NodeId, messages: Receiver<EdgeMessage>) -> Batches<LeaderMessage> {
         self.0.deliver(edge, messages)
     }
 

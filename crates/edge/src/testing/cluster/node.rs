@@ -2,6 +2,8 @@
 
 use fanfare_core::pattern_link::{FollowUpdate, Followed, MatchRequest, Matches, ShardPlace};
 use fanfare_core::state::{State, StateRequest};
+use fanfare_rpc::batch::{Batches, batches};
+use futures_util::{StreamExt as _, stream};
 
 use super::*;
 
@@ -86,14 +88,15 @@ impl Peer for FakeNode {
         })
     }
 
-    fn publish(&self, mut drafts: mpsc::Receiver<PublishRequest>) -> mpsc::Receiver<PublishReply> {
+    fn publish(&self, drafts: Batches<PublishRequest>) -> Batches<PublishReply> {
+        let mut drafts = drafts.flat_map(stream::iter);
         let (responses, receiver) = mpsc::channel(1_024);
         let (cluster, node) = (self.cluster.clone(), self.node);
         let (cut, hush) = cluster.with(|inner| (inner.cut.clone(), inner.hush.clone()));
         let tracker = cluster.with(|inner| inner.tracker.clone());
         tracker.spawn(cut.run_until_cancelled_owned(async move {
             let mut runs = Runs::new();
-            while let Some(request) = drafts.recv().await {
+            while let Some(request) = drafts.next().await {
                 let seq = request.seq;
                 if !hush.is_cancelled()
                     && let Some(verdict) =
@@ -103,14 +106,14 @@ impl Peer for FakeNode {
                 }
             }
         }));
-        receiver
+        batches(receiver, |_| 0)
     }
 
     fn deliver(
         &self,
         _edge: NodeId,
         mut messages: mpsc::Receiver<EdgeMessage>,
-    ) -> mpsc::Receiver<LeaderMessage> {
+    ) -> Batches<LeaderMessage> {
         let (to, receiver) = mpsc::channel(8);
         let news = Arc::new(Notify::new());
         let mut inner = self.cluster.0.lock();
@@ -162,7 +165,7 @@ impl Peer for FakeNode {
                     .for_each(|listeners| listeners.unlink(link));
             });
         });
-        receiver
+        batches(receiver, |_| 0)
     }
 
     fn resume_from(

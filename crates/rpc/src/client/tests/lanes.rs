@@ -48,7 +48,7 @@ async fn heartbeats_and_votes_do_not_wait_for_appends() {
     let (bodies, rx) = mpsc::channel(1);
     bodies.send(Bytes::new()).await.unwrap();
     let (clients, at) = (&caller.pair.clients, caller.pair.at(2));
-    let mut streamed = clients.raft_pipeline(&at, route(7), false, rx);
+    let mut streamed = clients.raft_pipeline(&at, route(7), false, rx, |error| error);
     tokio::select! { biased;
         _ = caller.send(Batched::Append) => panic!("the batched append has ended"),
         _ = streamed.recv() => panic!("the streamed append has ended"),

@@ -16,11 +16,11 @@ async fn a_publish_link_keeps_its_order_and_responds_after_the_half_close() {
     };
     let receiving = async {
         for seq in 0..2_000 {
-            let response = responses.recv().await.unwrap();
+            let response = responses.next().await.unwrap();
             let verdict = Verdict::Placed(receipt(&request(seq, 0).draft, seq + 1));
             assert_eq!(response, PublishReply { seq, verdict });
         }
-        assert_eq!(responses.recv().await, None);
+        assert_eq!(responses.next().await, None);
     };
     tokio::join!(sending, receiving);
 }
@@ -35,14 +35,14 @@ async fn redirects_and_refusals_arrive_unchanged() {
         (2, Verdict::Refused(refusal)),
     ] {
         drafts.send(request(1, shard)).await.unwrap();
-        assert_eq!(responses.recv().await.unwrap().verdict, verdict);
+        assert_eq!(responses.next().await.unwrap().verdict, verdict);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn unsent_drafts_are_reported_as_not_placed() {
+async fn a_link_that_cannot_connect_takes_no_draft() {
     let pair = pair();
-    assert_drafts_are_rerouted(&*pair.peer(3), 3).await;
+    assert_no_draft_is_taken(&*pair.peer(3), 3).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -51,16 +51,16 @@ async fn a_sent_draft_without_a_response_is_unknown_when_the_link_ends() {
     let (drafts, mut responses) = pair.publish();
     drafts.send(request(1, 99)).await.unwrap();
     drafts.send(request(2, 0)).await.unwrap();
-    assert_eq!(responses.recv().await.unwrap().seq, 2);
+    assert_eq!(responses.next().await.unwrap().seq, 2);
     drop(drafts);
-    assert_eq!(responses.recv().await, None);
+    assert_eq!(responses.next().await, None);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_delivery_link_carries_runs_and_names_the_edge() {
     let pair = pair();
     let (messages, rx) = mpsc::channel(16);
-    let mut words = pair.peer(2).deliver(NodeId(1), rx);
+    let mut words = each(pair.peer(2).deliver(NodeId(1), rx));
     let attach = |id| Attach {
         id: AttachId(id),
         shard: ShardId(0),
@@ -77,11 +77,11 @@ async fn a_delivery_link_carries_runs_and_names_the_edge() {
             messages: (1..=3).map(message).collect(),
         };
         let expected = LeaderMessage::Run(AttachId(id), run, Duration::from_micros(id));
-        assert_eq!(words.recv().await, Some(expected));
+        assert_eq!(words.next().await, Some(expected));
     }
     assert_eq!(*pair.script.edges.lock(), BTreeSet::from([NodeId(1)]));
     drop(messages);
-    assert_eq!(words.recv().await, None);
+    assert_eq!(words.next().await, None);
 }
 
 #[tokio::test(start_paused = true)]
@@ -165,8 +165,8 @@ async fn a_link_that_a_node_never_opens_ends_and_no_draft_was_taken() {
     let peer = pair.peer(2);
     let (_messages, rx) = mpsc::channel(16);
     let mut words = peer.deliver(NodeId(1), rx);
-    assert_drafts_are_rerouted(&*peer, 1).await;
-    assert_eq!(words.recv().await, None);
+    assert_no_draft_is_taken(&*peer, 1).await;
+    assert_eq!(words.next().await, None);
 }
 
 #[tokio::test(start_paused = true)]
@@ -174,7 +174,7 @@ async fn a_publish_link_ends_when_its_receiver_is_dropped() {
     let pair = pair();
     let (drafts, mut responses) = pair.publish();
     drafts.send(request(1, 0)).await.unwrap();
-    assert_eq!(responses.recv().await.unwrap().seq, 1);
+    assert_eq!(responses.next().await.unwrap().seq, 1);
     // Shard 99 never responds.
     drafts.send(request(2, 99)).await.unwrap();
     drop(responses);

@@ -22,7 +22,7 @@ async fn a_call_for_another_start_of_the_node_is_refused_before_anything_is_sent
         ..identity(2)
     };
     pair.callee.identity.send(Some(again)).unwrap();
-    assert_drafts_are_rerouted(&*pair.peer(2), 1).await;
+    assert_no_draft_is_taken(&*pair.peer(2), 1).await;
     // Raft calls are allowed, because they are how a node learns that its peers have restarted.
     assert_eq!(call(&pair, 2, 7).await.unwrap(), "\x01v");
 }
@@ -57,7 +57,10 @@ async fn an_abandoned_pipeline_is_not_opened() {
         ..pair.at(2)
     };
     let (bodies, rx) = mpsc::channel(4);
-    drop(pair.clients.raft_pipeline(&at, route(7), false, rx));
+    drop(
+        pair.clients
+            .raft_pipeline(&at, route(7), false, rx, |error| error),
+    );
     bodies.closed().await;
 }
 
@@ -96,7 +99,9 @@ async fn raft_calls_succeed_are_refused_or_time_out() {
 async fn a_pipeline_responds_in_request_order() {
     let pair = pair();
     let (bodies, rx) = mpsc::channel(4);
-    let mut responses = pair.clients.raft_pipeline(&pair.at(2), route(7), false, rx);
+    let mut responses = pair
+        .clients
+        .raft_pipeline(&pair.at(2), route(7), false, rx, |error| error);
     let sending = async {
         for n in 0..100_u8 {
             bodies.send(Bytes::from(vec![n])).await.unwrap();
@@ -118,7 +123,7 @@ async fn a_pipeline_ends_with_its_first_error() {
     let (bodies, rx) = mpsc::channel(4);
     let mut responses = pair
         .clients
-        .raft_pipeline(&pair.at(2), route(99), false, rx);
+        .raft_pipeline(&pair.at(2), route(99), false, rx, |error| error);
     bodies.send(Bytes::new()).await.unwrap();
     assert_eq!(responses.recv().await, Some(Err(RaftError::NotHere)));
     assert_eq!(responses.recv().await, None);

@@ -123,3 +123,14 @@ fn an_expedited_draft_releases_the_earlier_ones_of_its_shard() {
     submit(&mut publishing, 1);
     assert_eq!(send(&mut publishing, NOW).len(), 2);
 }
+
+#[test]
+fn drafts_wait_for_a_burst_only_while_the_cpu_is_busy() {
+    let (mut publishing, _) = busy();
+    submit(&mut publishing, 0);
+    assert_eq!(send(&mut publishing, NOW).len(), 0);
+    publishing.set_cpu_busy(false);
+    assert_eq!(send(&mut publishing, NOW).len(), 1);
+    submit(&mut publishing, 0);
+    assert!(!publishing.awaits_burst(ShardId(0)));
+}

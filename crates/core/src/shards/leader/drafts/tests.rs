@@ -122,6 +122,26 @@ fn response_codes(
 }
 
 #[test]
+fn many_small_batches_are_in_flight_and_none_overtakes_a_refused_one() {
+    let (mut drafts, world) = (drafts([]), World::new());
+    let next = |drafts: &mut Drafts<Nth>, nth| {
+        admit_undecided(drafts, work(nth, 1, 9_000), Duration::ZERO, &world);
+        close(drafts, MS).map(|(batch, _)| batch.id)
+    };
+    let ids: Vec<_> = (0..100).map_while(|nth| next(&mut drafts, nth)).collect();
+    assert_eq!(ids.len(), Drafts::<Nth>::MAX_IN_FLIGHT);
+
+    drafts.record_end(ids[0], placed(1));
+    drafts.next_responses(&GOOD).unwrap();
+    assert!(drafts.may_propose());
+    drafts.record_end(ids[5], BatchEnd::NoQuorum);
+    assert!(
+        !drafts.may_propose(),
+        "although its responses are not due yet"
+    );
+}
+
+#[test]
 fn a_batch_ends_at_its_bytes_or_its_drafts() {
     let mut many = drafts((0..1_500).map(|_| (1, 9_000)));
     assert_eq!(close(&mut many, MS).unwrap().0.batch.drafts.len(), 1_000);
@@ -174,7 +194,6 @@ fn responses_keep_the_order_of_the_proposals() {
     let mut drafts = drafts([(700 << 10, 9_000), (700 << 10, 9_000), (1, 9_000)]);
     let (first, second) = (close(&mut drafts, MS), close(&mut drafts, MS));
     let (first, second) = (first.unwrap().0, second.unwrap().0);
-    assert!(first.is_alone && !second.is_alone);
     drafts.record_end(second.id, placed(2));
     assert!(
         drafts.next_responses(&GOOD).is_none(),
@@ -222,7 +241,7 @@ fn after_a_batch_without_quorum_the_next_waits_for_those_in_flight() {
     assert!(close(&mut drafts, MS).is_none());
     drafts.record_end(second, BatchEnd::NoQuorum);
     drafts.next_responses(&GOOD).unwrap();
-    assert!(close(&mut drafts, MS).unwrap().0.is_alone);
+    assert!(close(&mut drafts, MS).is_some());
 }
 
 #[test]
