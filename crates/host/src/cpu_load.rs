@@ -79,6 +79,10 @@ impl Clock for NodeClock {
         self.clock.wall_ms()
     }
 
+    fn cpu_time(&self) -> Option<Duration> {
+        self.clock.cpu_time()
+    }
+
     fn is_cpu_busy(&self) -> bool {
         self.load.is_busy(self.now(), of_runtime)
     }
