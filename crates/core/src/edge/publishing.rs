@@ -75,8 +75,9 @@ impl Publishing {
     /// Maximum number of unanswered drafts per shard. Further drafts wait here.
     ///
     /// A node stops reading a link that has too many, so without this limit one unresponsive shard
-    /// would block all shards that the node leads.
-    pub const WINDOW: usize = 2_048;
+    /// would block all shards that the node leads. It is half of that number, and lets one busy topic fill
+    /// the largest window of admission.
+    pub const WINDOW: usize = 4_096;
 
     /// Submits a draft. Drafts of one stream and topic are stored in the order of these calls (C3
     /// in docs/contract.md).
