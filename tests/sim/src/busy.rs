@@ -1,6 +1,8 @@
 //! A cluster of three nodes whose work takes simulated time, and the clients that load it.
 
 pub mod flood;
+pub mod in_flight;
+pub mod lone;
 pub mod quiet;
 pub mod request;
 pub mod steady;
@@ -62,7 +64,7 @@ fn address(at: usize, port: u16) -> SocketAddr {
 /// What a cluster runs on.
 #[derive(Clone, Copy, Debug)]
 pub struct Hardware {
-    /// The factor by which all costs are multiplied.
+    /// The factor by which all costs are multiplied. With 0, work takes no time.
     pub slowdown: u32,
     /// The links between the nodes 0 and 1, 0 and 2, and 1 and 2.
     pub links: [Link; 3],
@@ -96,7 +98,7 @@ impl Cluster {
         let disk = |_| SimDisk::new(TICK, rand::random());
         let sockets = Sockets::new(network.machine(), BTreeMap::new());
         let mut cluster = Self {
-            clients: Host::new(sockets, Duration::ZERO)?,
+            clients: Host::new("clients".to_owned(), sockets, Duration::ZERO)?,
             network,
             disks: NODES.iter().map(disk).collect(),
             hosts: Vec::new(),
@@ -117,7 +119,8 @@ impl Cluster {
             let machine = self.network.machine_at(address(at, 0).ip());
             let peers = NODES.iter().filter(|peer| **peer != at);
             let link = |&peer| (address(peer, 0).ip(), self.hardware.links[at + peer - 1]);
-            let mut host = Host::new(Sockets::new(machine, peers.map(link).collect()), self.now)?;
+            let sockets = Sockets::new(machine, peers.map(link).collect());
+            let mut host = Host::new(name(at), sockets, self.now)?;
             host.set_slowdown(setting("SLOWDOWN", self.hardware.slowdown));
             let listen = |port| host.sockets.listen(address(at, port), COPY_COST);
             let deps = Deps {

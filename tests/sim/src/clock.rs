@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use fanfare_host::Clock;
+use fanfare_host::{Clock, CpuLoad};
 use futures_util::future::{BoxFuture, FutureExt as _};
 
 use crate::cpu;
@@ -20,6 +20,7 @@ const STEP_MS: u64 = 600_000;
 #[derive(Clone, Debug, Default)]
 pub struct SimClock {
     wrong_ms: Arc<AtomicI64>,
+    load: Arc<CpuLoad>,
 }
 
 impl SimClock {
@@ -58,6 +59,10 @@ impl Clock for SimClock {
 
     fn spend(&self, cost: Duration) {
         cpu::spend(cost);
+    }
+
+    fn is_cpu_busy(&self) -> bool {
+        self.load.is_busy(now(), cpu::used)
     }
 
     fn sleep_until(&self, at: Duration) -> BoxFuture<'static, ()> {

@@ -3,6 +3,8 @@
 //!
 //! turmoil cannot provide this, because it builds the runtimes and keeps their clocks in step.
 
+#[cfg_attr(not(tokio_unstable), expect(dead_code, reason = "needs the hooks"))]
+pub(crate) mod chain;
 mod link;
 mod socket;
 
@@ -10,6 +12,7 @@ use std::cell::Cell;
 use std::io;
 use std::time::Duration;
 
+use fanfare_host::CpuUse;
 use futures_util::FutureExt as _;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
@@ -30,6 +33,8 @@ struct Cpu {
     slowdown: u32,
     /// The sum of all costs, without the slowdown.
     spent: Duration,
+    /// The same sum with the slowdown.
+    worked: Duration,
 }
 
 /// Returns the time of the running host, if it has a CPU.
@@ -37,10 +42,20 @@ pub(crate) fn now() -> Option<Duration> {
     CURRENT.get().map(|cpu| cpu.origin.elapsed())
 }
 
+/// Returns what the running host's CPU has done so far. Without one, work takes no time.
+pub(crate) fn used() -> CpuUse {
+    CpuUse {
+        workers: 1,
+        worked: CURRENT.get().map_or(Duration::ZERO, |cpu| cpu.worked),
+        is_contended: false,
+    }
+}
+
 /// Keeps the running host busy, if it has a CPU.
 pub(crate) fn spend(cost: Duration) {
     if let Some(mut cpu) = CURRENT.get().filter(|cpu| cpu.slowdown > 0) {
         cpu.spent += cost;
+        cpu.worked += cost * cpu.slowdown;
         CURRENT.set(Some(cpu));
         // The first poll moves the clock, and the rest would only yield.
         advance(cost * cpu.slowdown).now_or_never();
@@ -57,7 +72,11 @@ pub(crate) struct Host {
 
 impl Host {
     /// Creates a host whose clock shows `now`. Its work takes no time until it has a slowdown.
-    pub(crate) fn new(sockets: Sockets, now: Duration) -> io::Result<Self> {
+    #[cfg_attr(
+        not(tokio_unstable),
+        expect(unused_variables, reason = "for the hooks")
+    )]
+    pub(crate) fn new(name: String, sockets: Sockets, now: Duration) -> io::Result<Self> {
         let mut builder = Builder::new_current_thread();
         #[cfg(tokio_unstable)]
         {
@@ -67,7 +86,11 @@ impl Host {
             builder
                 .rng_seed(RngSeed::from_bytes(&rand::random::<[u8; 32]>()))
                 .unhandled_panic(UnhandledPanic::ShutdownRuntime)
-                .on_before_task_poll(|_| spend(POLL_COST));
+                .on_before_task_poll(move |task| {
+                    chain::before_poll(&name, task);
+                    spend(POLL_COST);
+                })
+                .on_after_task_poll(|_| chain::after_poll());
         }
         let runtime = builder.enable_time().start_paused(true).build()?;
         // In a seeded process all runtimes have the same origin, so the network can compare their times.
@@ -80,6 +103,7 @@ impl Host {
                 origin,
                 slowdown: 0,
                 spent: Duration::ZERO,
+                worked: Duration::ZERO,
             },
             busy_until: now,
         })

@@ -141,11 +141,22 @@ impl Http {
 
     /// Sends `METHOD PATH`, and returns the body of a successful response.
     pub(super) async fn request(&mut self, what: &str, body: &str) -> Result<String, Failure> {
+        self.request_with(what, "", body).await
+    }
+
+    /// Like [`Http::request`], with further header lines.
+    pub(super) async fn request_with(
+        &mut self,
+        what: &str,
+        headers: &str,
+        body: &str,
+    ) -> Result<String, Failure> {
+        let headers = format!("{}{headers}", self.headers);
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
             None => Plain::open(&address(self.node, EDGE).to_string()).await?,
         };
-        let reply = connection.request(what, &self.headers, body.as_bytes());
+        let reply = connection.request(what, &headers, body.as_bytes());
         let reply = timeout(self.patience, reply).await??;
         self.connection = (!reply.closes()).then_some(connection);
         match reply.status {

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
@@ -14,7 +15,7 @@ use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 
-use super::{Link, spend};
+use super::{Link, chain, spend};
 
 /// The cost of a system call that reads or writes.
 const CALL_COST: Duration = Duration::from_micros(5);
@@ -78,9 +79,13 @@ impl Sockets {
             events: Arc::downgrade(&self.events),
         });
         Stream::new(Arc::new(ChargedSocket {
+            local: inner.local_addr().expect("a connection has an address"),
             inner,
             reader,
             write_cost,
+            peer,
+            read: AtomicUsize::new(0),
+            written: AtomicUsize::new(0),
         }))
     }
 }
@@ -143,10 +148,25 @@ struct ChargedSocket {
     reader: Arc<Reader>,
     /// The cost of each byte that is written.
     write_cost: Duration,
+    local: SocketAddr,
+    peer: SocketAddr,
+    /// The bytes so far.
+    read: AtomicUsize,
+    written: AtomicUsize,
 }
 
-fn charge(transferred: io::Result<usize>, byte_cost: Duration) -> io::Result<usize> {
-    transferred.inspect(|bytes| spend(CALL_COST + byte_cost * *bytes as u32))
+impl ChargedSocket {
+    fn on_read(&self, bytes: usize) {
+        spend(CALL_COST + COPY_COST * bytes as u32);
+        let end = self.read.fetch_add(bytes, Relaxed) + bytes;
+        chain::on_read((self.peer, self.local, end));
+    }
+
+    fn on_write(&self, bytes: usize) {
+        spend(CALL_COST + self.write_cost * bytes as u32);
+        let end = self.written.fetch_add(bytes, Relaxed) + bytes;
+        chain::on_write((self.local, self.peer, end));
+    }
 }
 
 impl Socket for ChargedSocket {
@@ -159,7 +179,8 @@ impl Socket for ChargedSocket {
     }
 
     fn try_read(&self, buf: &mut [u8]) -> io::Result<usize> {
-        charge(self.inner.try_read(buf), COPY_COST)
+        let read = self.inner.try_read(buf);
+        read.inspect(|bytes| self.on_read(*bytes))
     }
 
     fn poll_write_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -167,11 +188,13 @@ impl Socket for ChargedSocket {
     }
 
     fn try_write(&self, buf: &[u8]) -> io::Result<usize> {
-        charge(self.inner.try_write(buf), self.write_cost)
+        let written = self.inner.try_write(buf);
+        written.inspect(|bytes| self.on_write(*bytes))
     }
 
     fn try_write_vectored(&self, bufs: &[io::IoSlice<'_>]) -> io::Result<usize> {
-        charge(self.inner.try_write_vectored(bufs), self.write_cost)
+        let written = self.inner.try_write_vectored(bufs);
+        written.inspect(|bytes| self.on_write(*bytes))
     }
 
     fn shutdown_write(&self) -> io::Result<()> {

@@ -15,6 +15,7 @@ mod overload;
 mod partial;
 mod presence;
 mod recovery;
+mod speed;
 mod tenants;
 mod workers;
 
