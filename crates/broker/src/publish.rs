@@ -16,6 +16,7 @@ use fanfare_core::leader::{self, refusals};
 use fanfare_core::link::{PublishReply, PublishRequest, Redirect, Verdict};
 use fanfare_core::message::Ack;
 use fanfare_core::name::TopicName;
+use fanfare_core::publishing::Publishing;
 use fanfare_core::receipt::Refusal;
 use fanfare_rpc::batch::{Batches, MAX_COUNT};
 use futures_util::stream::{self, StreamExt as _};
@@ -26,8 +27,9 @@ use tokio::task::coop::poll_proceed;
 use crate::metrics::Metrics;
 use crate::quotas::Charge;
 
-/// The maximum number of unanswered requests per link. At the limit, the link stops reading.
-const MAX_IN_FLIGHT: usize = 8_192;
+/// The maximum number of unanswered requests per link. At the limit, the link stops reading. It takes
+/// four hung shards to fill a link.
+const MAX_IN_FLIGHT: usize = 4 * Publishing::WINDOW;
 
 /// The closed runs of one link.
 #[derive(Debug, Default)]
@@ -40,7 +42,7 @@ struct ClosedRuns {
 
 impl ClosedRuns {
     /// Far more than can be in flight, so that no request of an evicted run is still pending.
-    const MAX_ROWS: usize = 8 * MAX_IN_FLIGHT;
+    const MAX_ROWS: usize = 4 * MAX_IN_FLIGHT;
 
     fn is_closed(&self, shard: ShardId, stream: u64, run: u32) -> bool {
         self.rows

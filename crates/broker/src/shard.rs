@@ -1,8 +1,8 @@
 //! The actor for one leadership of a shard.
 //!
-//! `core::leader::Drafts` decides what happens to drafts, and this actor answers them. It proposes
-//! them in `proposing`. Attachments are handled in `active_topics`, the leader's own proposals in `maintenance`, drafts
-//! that wait for room in `holding`, and leadership transfer in `handover`.
+//! `core::leader::Drafts` decides what happens to drafts, and this actor answers them. Their batches are
+//! handled in `proposing`, attachments in `active_topics`, the leader's own proposals in `maintenance`,
+//! drafts that wait for room in `holding`, and leadership transfer in `handover`.
 
 mod active_topics;
 mod handover;
@@ -126,7 +126,13 @@ impl Actor for ShardActor {
                 state.on_settled(&me).await;
             }
             Msg::Detach(link, gone) => state.on_detach(link, gone),
-            Msg::Changes => state.topics.on_changes(&me).await,
+            Msg::Changes => {
+                // An entry's acks and messages are queued together, and so share a packet.
+                if state.collect_results() {
+                    state.on_settled(&me).await;
+                }
+                state.topics.on_changes(&me).await;
+            }
             Msg::Tick => state.on_tick(&me).await,
             Msg::RetryHeld => state.on_retry_held(&me).await,
             Msg::MaintenanceDone(done) => state.on_maintenance_done(done, &me).await,

@@ -20,6 +20,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::acked::Acked;
@@ -57,6 +58,22 @@ impl RetentionFloor {
     }
 }
 
+/// The longest round trip of a leader's latest heartbeats. Clones share the same value.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RoundTrips(Arc<Mutex<Duration>>);
+
+impl RoundTrips {
+    fn record(&self, took: Duration) {
+        let mut longest = self.0.lock();
+        *longest = took.max(*longest);
+    }
+
+    /// Returns the longest round trip since the previous call.
+    pub(crate) fn take(&self) -> Duration {
+        std::mem::take(&mut self.0.lock())
+    }
+}
+
 /// Creates one replica's clients for its peers.
 #[derive(Clone)]
 pub(crate) struct Network {
@@ -68,6 +85,7 @@ pub(crate) struct Network {
     pub(crate) append_timeout: Duration,
     pub(crate) sender: Sender,
     pub(crate) acked: Acked,
+    pub(crate) round_trips: RoundTrips,
     pub(crate) readers: Readers,
     pub(crate) kept: RetentionFloor,
     pub(crate) spares: Arc<Spares>,
@@ -180,11 +198,15 @@ impl<M: StateMachine> RaftNetworkV2<Types<M>> for Peer {
     ) -> Rpc<M, AppendResult<Types<M>>> {
         self.check_silence::<M>()?;
         let Network { wire, clock, .. } = &self.network;
+        let began = clock.now();
         let sent = wire.heartbeat(self.route, format::append_request(&request));
         // openraft sends no further heartbeat to the peer until this one has ended. Its suggested
         // timeout is one interval, but a later response still renews the lease of a busy leader.
         let response = fanfare_host::within(&**clock, self.network.heartbeat_timeout, sent).await;
         let response = response.unwrap_or(Err(TransportError::Timeout));
+        self.network
+            .round_trips
+            .record(clock.now().saturating_sub(began));
         let body = response.map_err(unreachable::<M>)?;
         self.read_response(&InFlight::new(&request, Duration::ZERO), body)
     }

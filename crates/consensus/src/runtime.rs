@@ -1,36 +1,47 @@
 //! The async runtime that openraft runs on. It differs from openraft's Tokio runtime in two ways:
 //!
-//! - A replica's election timer is extended after a process pause.
+//! - A replica's election timer is extended after a process pause, and otherwise wakes the process
+//!   together with the node's other timers.
 //! - A panic in any of a replica's tasks marks the replica as broken.
 
 use std::cell::RefCell;
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use fanfare_host::Clock;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use openraft::{AsyncRuntime, Instant as _, OptionalSend};
 use openraft_rt_tokio::{TokioInstant, TokioRuntime};
 use tokio_util::sync::CancellationToken;
 
+/// What the timers of a replica's tasks need.
+#[derive(Clone)]
+pub(crate) struct Timing {
+    /// The time that a timer adds after a pause, which is also the period of the leaders' ticks.
+    pub(crate) grace: Duration,
+    pub(crate) clock: Arc<dyn Clock>,
+}
+
 tokio::task_local! {
-    static GRACE: Duration;
+    static TIMING: Timing;
     static BROKEN: CancellationToken;
 }
 
 thread_local! {
-    /// The grace period and failure token for tasks that are being spawned on this thread.
-    static SPAWN_CONTEXT: RefCell<Option<(Duration, CancellationToken)>> = const { RefCell::new(None) };
+    /// The timing and failure token for tasks that are being spawned on this thread.
+    static SPAWN_CONTEXT: RefCell<Option<(Timing, CancellationToken)>> = const { RefCell::new(None) };
 }
 
-/// Calls `begin`, and gives the timers of the openraft tasks that it spawns a `grace` period.
+/// Calls `begin`, and gives the timers of the openraft tasks that it spawns a grace period.
 ///
 /// `broken` is cancelled if one of those tasks, or a task that they spawn, panics. openraft would
 /// otherwise keep running without it, and might never again elect a leader or replicate.
 pub(crate) fn with_grace<T>(
-    grace: Duration,
+    timing: Timing,
     broken: CancellationToken,
     begin: impl FnOnce() -> T,
 ) -> T {
@@ -40,7 +51,7 @@ pub(crate) fn with_grace<T>(
             SPAWN_CONTEXT.set(None);
         }
     }
-    SPAWN_CONTEXT.set(Some((grace, broken)));
+    SPAWN_CONTEXT.set(Some((timing, broken)));
     let _reset = Reset;
     begin()
 }
@@ -74,6 +85,28 @@ async fn sleep_with_grace(deadline: TokioInstant, grace: Duration) {
         if stop.elapsed() >= grace {
             return TokioRuntime::sleep(grace).await;
         }
+    }
+}
+
+/// Like [`sleep_with_grace`], but ends at the last tick before the grace period, if one is still to come.
+/// The deadline has usually moved by then, and openraft reads it again whenever its timer ends.
+async fn sleep_until_tick(deadline: TokioInstant, Timing { grace, clock }: Timing) {
+    let left = deadline.saturating_duration_since(TokioInstant::now());
+    let (next, latest) = (
+        clock.next_tick(grace),
+        clock.now() + left.saturating_sub(grace),
+    );
+    let Some(ticks) = latest
+        .checked_sub(next)
+        .and_then(|rest| rest.as_nanos().checked_div(grace.as_nanos()))
+    else {
+        return sleep_with_grace(deadline, grace).await;
+    };
+    let wait = (next + grace * u32::try_from(ticks).unwrap_or(0)).saturating_sub(clock.now());
+    let stop = TokioInstant::now() + wait;
+    TokioRuntime::sleep_until(stop).await;
+    if stop.elapsed() >= grace {
+        TokioRuntime::sleep(grace).await;
     }
 }
 
@@ -113,8 +146,8 @@ impl AsyncRuntime for Runtime {
     {
         // Without the box, Tokio's task code is compiled three times for each of openraft's tasks.
         let future = future.boxed();
-        if let Some((grace, broken)) = SPAWN_CONTEXT.with_borrow(Clone::clone) {
-            return TokioRuntime::spawn(GRACE.scope(grace, cancel_on_panic(broken, future)));
+        if let Some((timing, broken)) = SPAWN_CONTEXT.with_borrow(Clone::clone) {
+            return TokioRuntime::spawn(TIMING.scope(timing, cancel_on_panic(broken, future)));
         }
         match BROKEN.try_with(Clone::clone) {
             Ok(broken) => TokioRuntime::spawn(cancel_on_panic(broken, future)),
@@ -141,8 +174,8 @@ impl AsyncRuntime for Runtime {
         at: TokioInstant,
         work: F,
     ) -> Timeout<F> {
-        let timer = match GRACE.try_with(|grace| *grace) {
-            Ok(grace) => sleep_with_grace(at, grace).boxed(),
+        let timer = match TIMING.try_with(Timing::clone) {
+            Ok(timing) => sleep_until_tick(at, timing).boxed(),
             Err(_) => Self::sleep_until(at).boxed(),
         };
         let work = Box::pin(work);

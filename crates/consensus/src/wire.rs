@@ -73,8 +73,8 @@ pub trait Transport: Send + Sync + 'static {
     ///
     /// The receiving node passes it to
     /// [`RaftServer::serve_appends`](crate::RaftServer::serve_appends). At most 8 requests of up to
-    /// about 4 MiB, or 32 small ones, are in flight. An error or the end of the responses ends the pipeline, and
-    /// dropping the response channel must end it on both nodes.
+    /// about 4 MiB, or 32 small ones, are in flight. An error or the end of the responses ends the
+    /// pipeline, and dropping the response channel must end it on both nodes.
     fn appends(
         &self,
         route: Route,

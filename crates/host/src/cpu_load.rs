@@ -1,6 +1,6 @@
 //! Measures whether a node's CPU is the limit, so that waiting for larger batches pays.
 //!
-//! The CPU is *busy* if the runtime's workers work half of the time. It is also busy if they work a
+//! The CPU is *busy* if the runtime's workers work three quarters of the time. It is also busy if they work a
 //! little and wait long for a core, as next to other processes or under a container's weight. The
 //! measurement needs no timer, because it is renewed by those who ask.
 
@@ -16,11 +16,10 @@ use crate::{Clock, RealClock};
 
 /// The shortest period that is measured. It spans several of the kernel's time slices.
 const PERIOD: Duration = Duration::from_millis(100);
-/// Queues form well before the workers are always at work, so one part in this many counts as busy.
-const BUSY_PART: u32 = 2;
-/// Below one part in this many of a single core, waiting would save too little, however contended the
-/// cores are.
-const CONTENDED_PART: u32 = 5;
+/// Queues form before the workers are always at work, so this percentage counts as busy.
+const BUSY_PERCENT: u32 = 75;
+/// Below this percentage of a single core, waiting would save too little, however contended the cores are.
+const CONTENDED_PERCENT: u32 = 20;
 
 /// What a runtime has done so far.
 #[derive(Clone, Copy, Debug, Default)]
@@ -47,8 +46,8 @@ impl CpuLoad {
         if let Some(mut last) = due {
             let used = measure();
             let (period, worked) = (now - last.0, used.worked.saturating_sub(last.1));
-            let is_busy = worked * BUSY_PART >= period * used.workers.max(1)
-                || (used.is_contended && worked * CONTENDED_PART >= period);
+            let is_busy = worked * 100 >= period * BUSY_PERCENT * used.workers.max(1)
+                || (used.is_contended && worked * 100 >= period * CONTENDED_PERCENT);
             self.is_busy.store(is_busy, Ordering::Relaxed);
             *last = (now, used.worked);
         }

@@ -27,6 +27,7 @@ mod peer_certificate;
 mod power_cut;
 mod rng;
 mod rounds;
+mod shared_task;
 #[cfg(any(test, feature = "testing"))]
 pub mod simulated;
 pub mod system;
@@ -58,6 +59,7 @@ pub use peer_certificate::PeerCertificate;
 pub use power_cut::PowerCut;
 pub use rng::{Rng, SeededRng, SystemRng};
 pub use rounds::RequestCoalescer;
+pub use shared_task::SharedTask;
 pub use system::{MemoryUse, descriptor_limit, memory_use};
 pub use tasks::{FailPoints, Panicked, Tasks};
 pub use tls::{

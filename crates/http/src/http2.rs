@@ -1,9 +1,13 @@
 //! Runs each HTTP/2 stream as a task that can be cancelled on its own. hyper stops polling a body
-//! whose client does not read, so the body cannot end such a stream itself.
+//! whose client does not read, so the body cannot end such a stream itself. Only the streams of
+//! `Limits::shared_paths` run in their connection's task.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use fanfare_host::TaskOrigin;
+use fanfare_host::{SharedTask, TaskOrigin};
+use futures_util::FutureExt as _;
 use hyper::rt::Executor;
 use hyper_util::rt::TokioExecutor;
 use tokio_util::sync::CancellationToken;
@@ -18,11 +22,25 @@ tokio::task_local! {
 /// Spawns the streams of a connection. Cancelling one drops it, which resets the stream and
 /// releases its body.
 #[derive(Clone)]
-pub(crate) struct StreamExecutor(Arc<Connection>);
+pub(crate) struct StreamExecutor {
+    connection: Arc<Connection>,
+    /// Present if streams may run in the connection's task.
+    shared: Option<Arc<SharedStreams>>,
+}
+
+/// The streams that run in their connection's task.
+#[derive(Default)]
+pub(crate) struct SharedStreams {
+    pub(crate) task: SharedTask,
+    /// Whether the latest request is one of them. hyper starts a stream right after it has called the
+    /// service, and tells the executor nothing about the request.
+    pub(crate) takes_next: AtomicBool,
+}
 
 impl StreamExecutor {
-    pub(crate) fn new(connection: &Arc<Connection>) -> Self {
-        Self(Arc::clone(connection))
+    pub(crate) fn new(connection: &Arc<Connection>, shared: Option<Arc<SharedStreams>>) -> Self {
+        let connection = Arc::clone(connection);
+        Self { connection, shared }
     }
 }
 
@@ -31,8 +49,17 @@ where
     F: Future<Output: Send> + Send + 'static,
 {
     fn execute(&self, stream: F) {
+        let open = self.connection.open_stream();
+        if let Some(shared) = &self.shared
+            && shared.takes_next.swap(false, Ordering::Relaxed)
+        {
+            // A panic ends only this stream, as it would in a task.
+            let run = AssertUnwindSafe(stream).catch_unwind().map(|_| drop(open));
+            shared.task.add(run.boxed());
+            return;
+        }
         let reset = CancellationToken::new();
-        let (over, open) = (reset.clone(), self.0.open_stream());
+        let over = reset.clone();
         let run = async move {
             let _open = open;
             tokio::select! { biased;
@@ -41,7 +68,12 @@ where
             }
         };
         let run = Box::pin(STREAM_RESET.scope(reset, run));
-        TokioExecutor::new().execute(self.0.context.clients.wrap(TaskOrigin::Stream, run));
+        TokioExecutor::new().execute(
+            self.connection
+                .context
+                .clients
+                .wrap(TaskOrigin::Stream, run),
+        );
     }
 }
 

@@ -5,6 +5,7 @@ use std::error::Error;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
 use axum::body::Body;
@@ -23,7 +24,7 @@ use tracing::{debug, warn};
 use crate::close::linger;
 use crate::connection::Connection;
 use crate::drain;
-use crate::http2::{self, StreamExecutor};
+use crate::http2::{self, SharedStreams, StreamExecutor};
 use crate::limits::Limits;
 use crate::preface::detect_preface;
 use crate::service::HttpService;
@@ -43,28 +44,45 @@ pub(crate) async fn serve(
         let connection = Arc::clone(&connection);
         move || connection.on_http2_preface()
     });
+    let shared = (!limits.shared_paths.is_empty()).then(Arc::<SharedStreams>::default);
     let service = hyper::service::service_fn({
+        let (shared, shared_paths) = (shared.clone(), limits.shared_paths);
         let (connection, socket) = (Arc::clone(&connection), Arc::clone(stream.socket()));
         move |mut request: Request<Incoming>| {
             connection.on_request();
+            if let Some(shared) = &shared {
+                let is_shared = shared_paths.contains(&request.uri().path());
+                shared.takes_next.store(is_shared, Ordering::Relaxed);
+            }
             if let Some(certificate) = socket.peer_certificate() {
                 request.extensions_mut().insert(certificate);
             }
             respond(service.clone(), request, Arc::clone(&connection))
         }
     });
-    let builder = builder(&limits, StreamExecutor::new(&connection));
+    let builder = builder(&limits, StreamExecutor::new(&connection, shared.clone()));
     let http = builder
         .serve_connection_with_upgrades(TokioIo::new(stream.clone()), service)
         .into_owned();
     let mut http = std::pin::pin!(http);
-    let result = tokio::select! { biased;
-        result = &mut http => result,
-        () = connection.shutdown_due(limits.idle_timeout) => {
-            // HTTP/2 sends GOAWAY, and HTTP/1.1 closes after the current response.
-            http.as_mut().graceful_shutdown();
-            http.await
+    let mut serving = std::pin::pin!(async {
+        tokio::select! { biased;
+            result = &mut http => result,
+            () = connection.shutdown_due(limits.idle_timeout) => {
+                // HTTP/2 sends GOAWAY, and HTTP/1.1 closes after the current response.
+                http.as_mut().graceful_shutdown();
+                http.await
+            }
         }
+    });
+    let result = match shared {
+        Some(shared) => shared
+            .task
+            .clone()
+            .run_with(&mut serving)
+            .await
+            .unwrap_or(Ok(())),
+        None => serving.await,
     };
     if let Err(e) = &result {
         // An operator may be waiting for this node to join, and needs to know why it cannot.

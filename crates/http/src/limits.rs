@@ -44,6 +44,8 @@ pub struct Limits {
     /// Whether to log a warning for a connection that sends invalid data. Nodes never send invalid
     /// data, so on the peer listener it usually means that a node's certificate was rejected.
     pub(crate) warn_of_invalid_data: bool,
+    /// The paths of the requests that run in their connection's task. They must do little work at a time.
+    pub(crate) shared_paths: &'static [&'static str],
 }
 
 /// The configurable limits of a listener for clients.
@@ -80,11 +82,17 @@ impl Limits {
             drain_bodies: true,
             fast_path: true,
             warn_of_invalid_data: false,
+            shared_paths: &[],
         }
     }
 
     /// Returns the limits for the port that other nodes of the cluster connect to.
-    pub fn peers(connections: usize, ping_after: Duration, ping_timeout: Duration) -> Self {
+    pub fn peers(
+        connections: usize,
+        ping_after: Duration,
+        ping_timeout: Duration,
+        shared_paths: &'static [&'static str],
+    ) -> Self {
         Self {
             connections,
             header_timeout: Duration::from_secs(5),
@@ -102,6 +110,7 @@ impl Limits {
             drain_bodies: false,
             fast_path: false,
             warn_of_invalid_data: true,
+            shared_paths,
         }
     }
 }

@@ -62,7 +62,11 @@ impl Clock for SimClock {
     }
 
     fn is_cpu_busy(&self) -> bool {
-        self.load.is_busy(now(), cpu::used)
+        match turmoil::sim_elapsed() {
+            // Work takes no time here. Faults must still meet both kinds of pacing, and their changes.
+            Some(elapsed) => elapsed.as_secs() % 2 == 1,
+            None => self.load.is_busy(now(), cpu::used),
+        }
     }
 
     fn sleep_until(&self, at: Duration) -> BoxFuture<'static, ()> {

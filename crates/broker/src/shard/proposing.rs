@@ -116,7 +116,7 @@ impl State {
     }
 
     /// Records the results that are ready. Returns true if there were any.
-    fn collect_results(&mut self) -> bool {
+    pub(super) fn collect_results(&mut self) -> bool {
         let Proposals { pending, waker, .. } = &mut self.proposals;
         let (before, mut cx) = (pending.len(), Context::from_waker(waker));
         pending.retain_mut(|proposed| {

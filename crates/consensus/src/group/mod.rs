@@ -28,7 +28,7 @@ use crate::disk::{blocking, is_bad_data};
 use crate::failover::Failover;
 use crate::lost::LostReplicas;
 use crate::machine::{Machine, Raft};
-use crate::network::{Network, RetentionFloor, Spares};
+use crate::network::{Network, RetentionFloor, RoundTrips, Spares};
 use crate::runtime;
 use crate::server::{RaftHandler, ReplicaHandler as _};
 use crate::silence::Contact;
@@ -46,7 +46,7 @@ pub use propose::Proposal;
 pub struct GroupConfig {
     pub group: GroupId,
     pub replica: ReplicaId,
-    /// The minimum interval between a leader's heartbeats. The actual interval is a third longer,
+    /// The minimum interval between a leader's heartbeats. The actual interval is two thirds longer,
     /// because all leaders on a node send theirs on a shared tick. A follower that has
     /// acknowledged an append within this time gets none.
     pub heartbeat: Duration,
@@ -97,10 +97,10 @@ impl GroupConfig {
         }
     }
 
-    /// Returns the time between a leader's ticks. It is a third longer than `heartbeat`, so that a
-    /// heartbeat is due on every tick despite jitter.
+    /// Returns the time between a leader's ticks. It is longer than `heartbeat`, so that a heartbeat is
+    /// due on every tick despite jitter. By default it equals the period of the node's other timers.
     fn tick_period(&self) -> Duration {
-        self.heartbeat * 4 / 3
+        self.heartbeat * 5 / 3
     }
 
     /// Builds openraft's configuration. The fields that are not set here are irrelevant or must
@@ -247,7 +247,9 @@ impl<M: StateMachine> Group<M> {
         let spares = Arc::new(Spares::default());
         let entries = LogStore::<M>::new(log.clone(), replica.0);
         let (set_contact, contact) = tokio::sync::watch::channel(Contact::default());
+        let round_trips = RoundTrips::default();
         let network = Network {
+            round_trips: round_trips.clone(),
             wire: Arc::clone(&deps.wire),
             clock: Arc::clone(&deps.clock),
             group,
@@ -307,7 +309,11 @@ impl<M: StateMachine> Group<M> {
             return Err(StartError::Running(replica));
         }
         let (period, broken) = (config.tick_period(), CancellationToken::new());
-        runtime::with_grace(period, broken.clone(), || raft.run());
+        let timing = runtime::Timing {
+            grace: period,
+            clock: Arc::clone(&deps.clock),
+        };
+        runtime::with_grace(timing, broken.clone(), || raft.run());
         let (stalled, newest) = (
             snapshots.stall().subscribe(),
             handler.newest_leader.subscribe(),
@@ -316,7 +322,14 @@ impl<M: StateMachine> Group<M> {
         let (own, clock, changes) = (Arc::clone(&handler), Arc::clone(&deps.clock), role.clone());
         let timeouts = config.clone();
         deps.tasks.spawn(async move {
-            let heartbeats = heartbeat::run(&own.raft, changes, &*clock, &timeouts, set_contact);
+            let heartbeats = heartbeat::run(
+                &own.raft,
+                changes,
+                &*clock,
+                &timeouts,
+                &round_trips,
+                set_contact,
+            );
             let timers = join(heartbeats, own.failover.run());
             own.gone.run_until_cancelled(timers).await;
         });

@@ -85,8 +85,24 @@ async fn the_leaders_on_a_node_send_their_heartbeats_together() {
     for (leader, instants) in &sent {
         assert_eq!(*instants, sent[&first], "of leader {leader}");
     }
-    // The period is a third longer than the heartbeat interval of 100 ms.
-    assert_eq!(sent[&first].len(), 15);
+    // The period is two thirds longer than the heartbeat interval of 100 ms, and every other tick is left out.
+    assert_eq!(sent[&first].len(), 6);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_leaves_out_no_heartbeat_while_a_follower_is_distant_or_silent() {
+    for is_silent in [false, true] {
+        let (cluster, id, _) = Cluster::of(3).await;
+        match is_silent {
+            true => cluster.cut(ReplicaId(id.0 % 3 + 1)),
+            false => cluster.delay_heartbeat_responses(Duration::from_millis(50)),
+        }
+        sleep(Duration::from_secs(1)).await;
+        cluster.take_heartbeats();
+        sleep(Duration::from_secs(2)).await;
+        let sent = cluster.take_heartbeats()[&id].len();
+        assert!(sent >= 12, "{sent} heartbeats, silent: {is_silent}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

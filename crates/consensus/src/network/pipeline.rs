@@ -26,9 +26,10 @@ use crate::{GroupId, StateMachine, TransportError, format};
 
 /// The maximum number of appends in flight to one replica, which is that of a shard's batches.
 pub(super) const WINDOW: usize = 32;
-/// The same while the CPU is busy, or while they exceed [`SMALL_WINDOW_BYTES`]. Each is at most about
+/// The window while the CPU is busy, or while the appends in flight are large. Each is at most about
 /// 4 MiB, so this also bounds the bytes.
 const LARGE_WINDOW: usize = 8;
+/// Appends of this total size keep a follower's disk busy, so more of them in flight would gain nothing.
 const SMALL_WINDOW_BYTES: usize = 1 << 20;
 /// The maximum size of a batched append. A larger one would delay those of other groups.
 pub(super) const MAX_BATCHED_BYTES: usize = 32 << 10;

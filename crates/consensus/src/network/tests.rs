@@ -4,7 +4,6 @@ use fanfare_host::MemDisk;
 use fanfare_host::simulated::ManualClock;
 use futures_util::FutureExt as _;
 use openraft::EntryPayload;
-use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use super::pipeline::{MAX_BATCHED_BYTES, MAX_DELAYED_BYTES, WINDOW};
@@ -136,6 +135,7 @@ fn scripted_peer() -> (Peer, Arc<ScriptedPeer>, Arc<ManualClock>) {
             response_timeout: Duration::MAX,
         },
         acked: Acked::default(),
+        round_trips: RoundTrips::default(),
         readers: Readers::default(),
         kept: RetentionFloor::default(),
         spares: Arc::default(),

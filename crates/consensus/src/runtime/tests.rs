@@ -1,5 +1,22 @@
 use super::*;
 
+fn timing() -> Timing {
+    Timing {
+        grace: Duration::from_millis(250),
+        clock: Arc::new(fanfare_host::RealClock::new()),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_timer_first_ends_at_a_tick_and_then_at_its_deadline() {
+    let (timing, began) = (timing(), TokioInstant::now());
+    tokio::time::advance(Duration::from_millis(30)).await;
+    for expected in [1_250, 1_640] {
+        sleep_until_tick(began + Duration::from_millis(1_640), timing.clone()).await;
+        assert_eq!(began.elapsed().as_millis(), expected);
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_timer_is_extended_only_after_a_pause() {
     let ms = Duration::from_millis;
@@ -16,8 +33,8 @@ async fn a_panic_in_any_task_fails_the_replica() {
     let (broken, other) = (CancellationToken::new(), CancellationToken::new());
     let fails = || async { panic!("failure injected by a test") };
     let begins = move || async move { Runtime::spawn(fails()).await };
-    with_grace(Duration::ZERO, other.clone(), || Runtime::spawn(async {}));
-    with_grace(Duration::ZERO, broken.clone(), || Runtime::spawn(begins()));
+    with_grace(timing(), other.clone(), || Runtime::spawn(async {}));
+    with_grace(timing(), broken.clone(), || Runtime::spawn(begins()));
     broken.cancelled().await;
     assert!(Runtime::spawn(fails()).await.is_err());
     assert!(!other.is_cancelled());

@@ -99,8 +99,10 @@ impl Inbox {
     pub(super) fn put(&self, input: Input) {
         let mut waiting = self.waiting.lock();
         if !waiting.over {
+            // Every HTTP request closes a stream, which can wait for the next input.
+            let is_urgent = !matches!(input, Input::Close(_));
             waiting.inputs.push(input);
-            let dispatcher = waiting.dispatcher.take();
+            let dispatcher = waiting.dispatcher.take_if(|_| is_urgent);
             drop(waiting);
             dispatcher.into_iter().for_each(Waker::wake);
         }
@@ -425,6 +427,14 @@ impl Dispatcher {
         };
         for input in inputs {
             self.take(self.deps.clock.now(), input);
+        }
+        let now = self.deps.clock.now();
+        for (_, verdicts) in self.links.poll(&mut Context::from_waker(Waker::noop())) {
+            self.on_verdicts(now, verdicts.unwrap_or_default());
+        }
+        for node in self.links.nodes() {
+            let unsent = self.links.close(node);
+            self.on_verdicts(now, unsent);
         }
         self.publishing.end();
         let effects: Vec<Effect> = self.publishing.effects().collect();

@@ -16,6 +16,9 @@ use futures_util::StreamExt as _;
 /// its node is still reported as the leader.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The verdicts that one link may deliver before the dispatcher turns to its other work.
+const MAX_VERDICTS: usize = 4 * MAX_COUNT;
+
 #[derive(Default)]
 pub(super) struct Links(BTreeMap<NodeId, Link>);
 
@@ -65,16 +68,27 @@ impl Links {
         has_sent
     }
 
-    /// Lets each link work, and returns at most one event of each.
+    /// Lets each link work, and returns what has arrived. Unless that is nothing, poll again.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Vec<LinkEvent> {
-        let event = |(node, link): (&NodeId, &mut Link)| {
-            let Poll::Ready(verdicts) = link.verdicts.poll_next_unpin(cx) else {
-                return None;
-            };
-            link.pending_since = None;
-            Some((*node, verdicts))
-        };
-        self.0.iter_mut().filter_map(event).collect()
+        let mut events = Vec::new();
+        for (node, link) in &mut self.0 {
+            let mut count = 0;
+            while count < MAX_VERDICTS
+                && let Poll::Ready(verdicts) = link.verdicts.poll_next_unpin(cx)
+            {
+                count += verdicts
+                    .as_ref()
+                    .map_or(MAX_VERDICTS, |batch| batch.len().max(1));
+                link.pending_since = None;
+                events.push((*node, verdicts));
+            }
+        }
+        events
+    }
+
+    /// Returns the nodes that have a link.
+    pub(super) fn nodes(&self) -> Vec<NodeId> {
+        self.0.keys().copied().collect()
     }
 
     /// Returns true if the link to a node is silent for all shards.

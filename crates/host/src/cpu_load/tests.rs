@@ -11,9 +11,9 @@ fn is_busy(workers: u32, worked_ms: u64, is_contended: bool) -> bool {
 }
 
 #[test]
-fn a_node_with_cores_of_its_own_is_busy_once_it_uses_half_of_them() {
-    assert!(!is_busy(1, 400, false) && is_busy(1, 600, false));
-    assert!(!is_busy(16, 7_000, false) && is_busy(16, 9_000, false));
+fn a_node_with_cores_of_its_own_is_busy_once_it_uses_most_of_them() {
+    assert!(!is_busy(1, 700, false) && is_busy(1, 800, false));
+    assert!(!is_busy(16, 11_000, false) && is_busy(16, 13_000, false));
 }
 
 #[test]

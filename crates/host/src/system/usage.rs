@@ -23,6 +23,19 @@ pub fn memory_use() -> Option<MemoryUse> {
     cfg!(target_os = "linux").then(|| memory_of(&read))?
 }
 
+impl MemoryUse {
+    /// Measures the usage again, and keeps the limit, which takes several files to find.
+    pub fn refreshed(self) -> Option<Self> {
+        let resident = resident(&read)?;
+        Some(Self { resident, ..self })
+    }
+}
+
+/// File-backed pages are not counted, because the kernel reclaims them under memory pressure.
+fn resident(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
+    number(&read(Path::new("/proc/self/status"))?, "RssAnon:")?.checked_mul(1 << 10)
+}
+
 /// Returns the first number in the line that starts with `name`.
 fn number(text: &str, name: &str) -> Option<u64> {
     let row = text.lines().find_map(|row| row.strip_prefix(name))?;
@@ -30,10 +43,8 @@ fn number(text: &str, name: &str) -> Option<u64> {
 }
 
 fn memory_of(read: &dyn Fn(&Path) -> Option<String>) -> Option<MemoryUse> {
-    let kib = |path: &str, name| number(&read(Path::new(path))?, name)?.checked_mul(1 << 10);
-    // File-backed pages are not counted, because the kernel reclaims them under memory pressure.
-    let resident = kib("/proc/self/status", "RssAnon:")?;
-    let machine = kib("/proc/meminfo", "MemTotal:")?;
+    let resident = resident(read)?;
+    let machine = number(&read(Path::new("/proc/meminfo"))?, "MemTotal:")?.checked_mul(1 << 10)?;
     let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
     let most = groups.lines().flat_map(limits_of).filter_map(|path| {
         // An unlimited cgroup reports `max`, which does not parse, or a number above any machine's

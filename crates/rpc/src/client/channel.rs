@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanfare_host::{Connector, Stream, Tasks};
+use fanfare_host::{Connector, SharedTask, Stream, Tasks};
 use hyper_util::rt::TokioIo;
 use tonic::transport::{Channel, Endpoint};
 
@@ -106,7 +106,8 @@ impl Dialer {
     /// responds.
     #[cfg(feature = "node")]
     pub(crate) fn lane(&self, address: &str) -> Option<Lane> {
-        let endpoint = self.endpoint(address)?;
+        let executor = OneTask(self.tasks.clone(), SharedTask::default());
+        let endpoint = self.endpoint(address)?.executor(executor);
         let (dialer, address) = (self.clone(), address.to_owned());
         Some(Lane::new(move || dialer.lazy(&endpoint, &address)))
     }
@@ -161,6 +162,21 @@ where
 {
     fn execute(&self, task: F) {
         self.0.spawn(task);
+    }
+}
+
+/// Like [`Tracked`], but a connection between nodes and its calls share one task.
+#[derive(Clone)]
+struct OneTask(Tasks, SharedTask);
+
+impl<F> hyper::rt::Executor<F> for OneTask
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    fn execute(&self, future: F) {
+        if self.1.add(Box::pin(future)) {
+            self.0.spawn(self.1.clone().run());
+        }
     }
 }
 

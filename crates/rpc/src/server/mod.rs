@@ -50,6 +50,15 @@ pub struct PeerServices {
     pub close: CancellationToken,
 }
 
+/// The calls of the peer listener that only decode, pass on and encode. They carry every message and
+/// heartbeat, and need no tasks of their own.
+pub const LIGHT_PATHS: &[&str] = &[
+    "/fanfare.peer.v1.Peer/Publish",
+    "/fanfare.peer.v1.Peer/Deliver",
+    "/fanfare.peer.v1.Raft/Heartbeats",
+    "/fanfare.peer.v1.Members/Heartbeat",
+];
+
 /// Builds the routes of the peer listener.
 pub fn peer_routes(services: PeerServices) -> Routes {
     let PeerServices {

@@ -183,6 +183,7 @@ fn peer_limits() -> Limits {
         DescriptorBudget::for_process().peers,
         caller.keep_alive,
         caller.keep_alive_timeout,
+        fanfare_rpc::server::LIGHT_PATHS,
     )
 }
 

@@ -16,6 +16,9 @@ use guard::{Decision, Guard};
 /// threshold, so that a node that stays near its limit does not flood the log.
 const RECOVERED_PERCENT: u64 = 85;
 
+/// The limit changes only if the container is resized, so it is read at one measurement in this many.
+const LIMIT_EVERY: u32 = 10;
+
 /// Monitors memory use until the node stops. `cluster` is `None` on an edge node, which has no history.
 pub(super) async fn watch(node: NodeContext, config: Config, cluster: Option<Cluster>) {
     // Some systems do not report memory use.
@@ -28,7 +31,7 @@ pub(super) async fn watch(node: NodeContext, config: Config, cluster: Option<Clu
     let mut budget = config.history.budget;
     let mut guard = Guard::new(budget);
     let (mut warned, mut tight) = (false, false);
-    loop {
+    for round in (0..LIMIT_EVERY).cycle() {
         let decision = guard.measured(node.clock.now(), memory);
         apply(&node, memory, decision);
         if !decision.tight {
@@ -48,7 +51,12 @@ pub(super) async fn watch(node: NodeContext, config: Config, cluster: Option<Clu
         }
         node.clock.tick(decision.next).await;
         // A measurement fails while the process has no file descriptor left.
-        memory = memory_use().unwrap_or(memory);
+        let measured = if round == 0 {
+            memory_use()
+        } else {
+            memory.refreshed()
+        };
+        memory = measured.unwrap_or(memory);
     }
 }
 

@@ -126,8 +126,8 @@ impl<S> Scheduler<S> {
         }
     }
 
-    /// The next round may start once half of these turns have ended. The others may belong to shards
-    /// with slow replicas, which must not slow down the rest.
+    /// Starts a round. The next may start once half of its turns have ended, because the others may
+    /// belong to shards with slow replicas.
     fn start(&mut self, now: Duration, turns: usize, is_cpu_busy: bool) -> RoundId {
         if self.missing > 0 && is_cpu_busy {
             // The whole node may have become slower.

@@ -5,6 +5,7 @@ use crate::id::NodeId;
 use crate::link::{PublishReply, PublishRequest, Verdict};
 use crate::publishing::tests::{draft, ms, receipt, redirect, take_all};
 
+const BUSY: usize = BUSY_WITH_ONLY_LEADER;
 const LEADER: NodeId = NodeId(1);
 const NOW: Duration = Duration::from_secs(1);
 
@@ -133,4 +134,30 @@ fn drafts_wait_for_a_burst_only_while_the_cpu_is_busy() {
     assert_eq!(send(&mut publishing, NOW).len(), 1);
     submit(&mut publishing, 0);
     assert!(!publishing.awaits_burst(ShardId(0)));
+}
+
+#[test]
+fn with_several_leaders_a_few_drafts_take_turns_and_wait_for_the_whole_burst() {
+    let (mut publishing, other) = (Publishing::default(), NodeId(2));
+    publishing.submit(
+        NOW,
+        1,
+        ShardId(99),
+        draft(0, "news", false),
+        NOW + ms(5_000),
+        false,
+    );
+    publishing.leader(NOW, ShardId(99), Some(redirect(Some(other), 1)));
+    (1..super::BUSY).for_each(|_| submit(&mut publishing, 0));
+    let mut first = send(&mut publishing, NOW);
+    first.extend(take_all(&mut publishing, NOW, other));
+    assert_eq!(first.len(), super::BUSY);
+
+    (1..=12).for_each(|shard| submit(&mut publishing, shard));
+    acknowledge(&mut publishing, &first[1..]);
+    publishing.bursts.started = NOW - ms(5);
+    publishing.bursts.deadline = NOW + MAX_DELAY;
+    assert_eq!(send(&mut publishing, NOW).len(), 0);
+    acknowledge(&mut publishing, &first[..1]);
+    assert_eq!(send(&mut publishing, NOW).len(), 2 * SHARDS_PER_LEADER);
 }
