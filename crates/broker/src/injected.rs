@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use fanfare_consensus::LogPosition;
-use fanfare_core::id::ShardId;
+use fanfare_consensus::{Group, LogPosition};
+use fanfare_core::id::{ShardId, Term};
 use fanfare_core::injected::bug;
 use fanfare_core::name::TopicName;
 use fanfare_core::presence::MemberId;
@@ -15,19 +15,25 @@ use fanfare_core::rule::Class;
 use fanfare_core::shard::{Command, DraftOutcome, Entry, Outcome};
 use parking_lot::Mutex;
 
-use crate::leadership::Leadership;
+use crate::machine::ShardMachine;
+use crate::replica::Replica;
 
 /// A key that was first sent this long ago may already have been recorded.
 const MAX_NEW_KEY_AGE_MS: u64 = 500;
 
 /// Predicts the result of a batch, if it contains only new drafts for existing topics, and all earlier
 /// entries are applied.
-pub(crate) fn predict(lead: &Leadership, entry: &Entry) -> Option<(LogPosition, Outcome)> {
+pub(crate) fn predict(
+    group: &Group<ShardMachine>,
+    replica: &Replica,
+    term: Term,
+    entry: &Entry,
+) -> Option<(LogPosition, Outcome)> {
     let Command::Place(batch) = &entry.command else {
         return None;
     };
-    let (shard, term) = (lead.replica.read(), lead.term);
-    if lead.group.last_entry()?.index != shard.applied().index {
+    let shard = replica.read();
+    if group.last_entry()?.index != shard.applied().index {
         return None;
     }
     let mut heads = BTreeMap::new();

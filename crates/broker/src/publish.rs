@@ -145,6 +145,11 @@ impl PublishLink {
         stream::poll_fn(next).boxed()
     }
 
+    #[cfg(test)]
+    pub(crate) fn take_verdicts(&self) -> VecDeque<PublishReply> {
+        std::mem::take(&mut self.responses.lock().queue)
+    }
+
     fn accept_all(
         self: &Arc<Self>,
         requests: Vec<PublishRequest>,

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use fanfare_core::id::{NodeId, Term};
-use fanfare_core::link::{Redirect, Verdict};
+use fanfare_core::link::{PublishReply, Redirect, Verdict};
 use fanfare_core::testing::{draft, publish_request};
-use tokio::sync::mpsc;
 
 use super::*;
 use crate::metrics::Metrics;
@@ -21,20 +20,16 @@ fn work(link: &Arc<PublishLink>, seq: u64, bytes: usize) -> Work {
 }
 
 /// Returns the sequence numbers of the drafts that were rerouted to `redirect`.
-async fn sent_back(link: Arc<PublishLink>, redirect: Redirect) -> Vec<u64> {
-    let (verdicts, mut responses) = mpsc::channel(16);
-    link.close();
-    link.write(verdicts).await;
-    let mut seqs = Vec::new();
-    while let Some(response) = responses.recv().await {
+fn sent_back(link: &PublishLink, redirect: Redirect) -> Vec<u64> {
+    let seq = |response: PublishReply| {
         assert_eq!(response.verdict, Verdict::Reroute(redirect));
-        seqs.push(response.seq);
-    }
-    seqs
+        response.seq
+    };
+    link.take_verdicts().into_iter().map(seq).collect()
 }
 
-#[tokio::test]
-async fn queued_drafts_are_redirected_in_order() {
+#[test]
+fn queued_drafts_are_redirected_in_order() {
     let (early, link) = (EarlyRequests::default(), link());
     assert_eq!(early.since(), None);
     for seq in 1..=3 {
@@ -47,11 +42,11 @@ async fn queued_drafts_are_redirected_in_order() {
     };
     early.clear(redirect);
     assert_eq!(early.since(), None);
-    assert_eq!(sent_back(link, redirect).await, [1, 2, 3]);
+    assert_eq!(sent_back(&link, redirect), [1, 2, 3]);
 }
 
-#[tokio::test]
-async fn a_draft_that_does_not_fit_is_returned_with_the_rest_of_its_run() {
+#[test]
+fn a_draft_that_does_not_fit_is_returned_with_the_rest_of_its_run() {
     let (early, link) = (EarlyRequests::default(), link());
     assert!(early.draft(work(&link, 1, 7 << 20)).is_none());
     let Some(large) = early.draft(work(&link, 2, 2 << 20)) else {
@@ -63,5 +58,5 @@ async fn a_draft_that_does_not_fit_is_returned_with_the_rest_of_its_run() {
     };
     small.ticket.reroute(Redirect::default());
     early.clear(Redirect::default());
-    assert_eq!(sent_back(link, Redirect::default()).await, [2, 3, 1]);
+    assert_eq!(sent_back(&link, Redirect::default()), [2, 3, 1]);
 }

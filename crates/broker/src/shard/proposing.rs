@@ -136,7 +136,8 @@ async fn submit(lead: &Leadership, next: NextBatch) -> BoxFuture<'static, BatchR
         running_ms: lead.running_ms(),
         command: Command::Place(next.batch),
     };
-    let predicted = bug("B2").then(|| crate::injected::predict(lead, &entry));
+    let predicted =
+        bug("B2").then(|| crate::injected::predict(&lead.group, &lead.replica, lead.term, &entry));
     match (
         lead.group.submit(lead.term, entry).await,
         predicted.flatten(),

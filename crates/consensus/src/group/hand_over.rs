@@ -41,13 +41,13 @@ enum Readiness {
 
 impl<M: StateMachine> Group<M> {
     /// Returns true if `successor` could take over almost immediately: this replica is the leader,
-    /// and `successor` is a voter that responded within the election timeout and is fewer than
+    /// and `successor` is a voter that has responded to the latest heartbeats and is fewer than
     /// `entries` entries behind.
     #[must_use]
     pub fn could_take_over(&self, successor: ReplicaId, entries: u64) -> bool {
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();
-        let found = readiness::<M>(&metrics, successor, self.0.config.election_min);
+        let found = readiness::<M>(&metrics, successor, self.0.config.max_ack_age());
         matches!(found, Readiness::Ready | Readiness::Near)
             && lag::<M>(&metrics, successor) < entries
     }
@@ -83,7 +83,7 @@ impl<M: StateMachine> Group<M> {
         loop {
             let (found, leader) = {
                 let metrics = metrics.borrow_watched();
-                let found = readiness::<M>(&metrics, successor, self.0.config.election_min);
+                let found = readiness::<M>(&metrics, successor, self.0.config.max_ack_age());
                 (found, metrics.current_leader.map(ReplicaId))
             };
             match found {

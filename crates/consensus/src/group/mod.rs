@@ -103,6 +103,12 @@ impl GroupConfig {
         self.heartbeat * 5 / 3
     }
 
+    /// Returns how old the latest acknowledged request to a responsive follower may be. An idle leader
+    /// leaves out every other tick.
+    fn max_ack_age(&self) -> Duration {
+        self.election_min + self.tick_period()
+    }
+
     /// Builds openraft's configuration. The fields that are not set here are irrelevant or must
     /// keep their defaults.
     fn raft_config(&self) -> Result<openraft::Config, StartError> {

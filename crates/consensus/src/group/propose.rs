@@ -35,7 +35,10 @@ impl<M: StateMachine> Proposal<M> {
         within: Duration,
     ) -> Result<(LogPosition, M::Outcome), ProposeError> {
         let (clock, mut response) = (self.clock, self.response);
-        let (began, soon) = (clock.now(), within.min(self.spares.slow_commit()));
+        let (began, soon) = (
+            clock.now(),
+            within.min(self.spares.slow_commit(clock.is_cpu_busy())),
+        );
         let response = match with_timeout(clock.as_ref(), soon, &mut response).await {
             Some(response) => Some(response),
             None => {

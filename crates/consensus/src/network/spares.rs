@@ -22,8 +22,8 @@ impl Spares {
     }
 
     /// Returns the time after which a proposal calls [`Self::on_slow_commit`].
-    pub(crate) fn slow_commit(&self) -> Duration {
-        self.deferral.lock().slow_commit()
+    pub(crate) fn slow_commit(&self, is_cpu_busy: bool) -> Duration {
+        self.deferral.lock().wait_for_commit(is_cpu_busy)
     }
 
     /// Sends the delayed appends, because a commit may be waiting for them.

@@ -22,6 +22,8 @@ pub struct Pauses {
     long: u32,
     /// The total of all pauses in the window except the first long one.
     others: Duration,
+    /// The time of the previous tick, and the process's CPU time then.
+    last_used: Option<(Duration, Duration)>,
 }
 
 /// The length of the pause before a timer tick, and the report that is due, if any.
@@ -43,6 +45,23 @@ pub enum PauseWarning {
 impl Pauses {
     /// The interval between timer ticks.
     pub const TICK_INTERVAL: Duration = Duration::from_millis(100);
+    /// The interval of an idle node, which its other timers wake this often anyway.
+    const IDLE_INTERVAL: Duration = Duration::from_millis(250);
+    /// A process that uses less than one part in this many of a core is idle, and no quota throttles it.
+    const IDLE_PART: u32 = 25;
+
+    /// Returns the interval until the next tick, given the process's CPU time if that is known. Short
+    /// pauses are counted only while the node works, or has had a pause in this window.
+    pub fn next_interval(&mut self, now: Duration, cpu_time: Option<Duration>) -> Duration {
+        let before = std::mem::replace(&mut self.last_used, cpu_time.map(|used| (now, used)));
+        let is_idle = before.zip(cpu_time).is_some_and(|((at, before), used)| {
+            used.saturating_sub(before) * Self::IDLE_PART < now.saturating_sub(at)
+        });
+        match is_idle && self.long == 0 && self.others.is_zero() {
+            true => Self::IDLE_INTERVAL,
+            false => Self::TICK_INTERVAL,
+        }
+    }
 
     /// Records a tick that was scheduled for `due` and ran at `now`.
     pub fn record_tick(&mut self, due: Duration, now: Duration) -> Pause {
@@ -137,7 +156,7 @@ impl Backlog {
     /// For this long after a pause, a request that is read may have arrived during the pause.
     const BACKLOG_PERIOD: Duration = Duration::from_secs(10);
 
-    /// Records a timer tick. Call this every [`Pauses::TICK_INTERVAL`].
+    /// Records a timer tick. Call this after each [`Pauses::next_interval`].
     pub fn record_tick(&self, now: Duration) {
         let paused = self.since_last_tick(now);
         if paused >= LONG_PAUSE {

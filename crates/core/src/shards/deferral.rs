@@ -20,13 +20,15 @@ impl Deferral {
     /// The bounds of [`Self::slow_commit`].
     const MIN_SLOW_COMMIT: Duration = Duration::from_millis(10);
     const MAX_SLOW_COMMIT: Duration = Duration::from_millis(50);
+    /// The lower bound while the CPU is busy. Commits then wait for the CPU, which a race would only load more.
+    const MIN_BUSY_SLOW_COMMIT: Duration = Duration::from_millis(30);
     /// Delayed appends are sent at the multiples of this, which all groups of a node share.
     const PERIOD_MS: u64 = 200;
     /// They are also sent once in this many commits, so that the follower can always take over.
-    const MAX_COMMITS: u64 = 16;
+    const MAX_COMMITS: u64 = 32;
     /// A busy group commits further entries while a delayed append is in flight. A follower that
     /// lacks more than this many is catching up.
-    const MAX_LAG: u64 = 8;
+    const MAX_LAG: u64 = 16;
     const SUSPENSION: Duration = Duration::from_secs(2);
 
     /// Records the leader's commit index. Returns true if the delayed appends must be sent now.
@@ -37,8 +39,16 @@ impl Deferral {
     }
 
     /// Returns the time after which a commit may be waiting for a spare follower.
-    pub fn slow_commit(&self) -> Duration {
+    fn slow_commit(&self) -> Duration {
         (self.commit_time * 4).clamp(Self::MIN_SLOW_COMMIT, Self::MAX_SLOW_COMMIT)
+    }
+
+    /// Returns how long a proposal waits for its commit before the delayed appends are sent.
+    pub fn wait_for_commit(&self, is_cpu_busy: bool) -> Duration {
+        match is_cpu_busy {
+            true => self.slow_commit().max(Self::MIN_BUSY_SLOW_COMMIT),
+            false => self.slow_commit(),
+        }
     }
 
     /// Records how long a commit has taken. A single stall hardly changes what counts as slow.

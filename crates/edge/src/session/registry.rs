@@ -42,6 +42,8 @@ pub use roster::Roster;
 /// ten, the checks share their wake-ups with the node's other timers.
 const SLOTS: usize = 10;
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
+/// A node without sessions checks this many slots at a time, so that it wakes up less often.
+const SLOTS_WHILE_EMPTY: usize = SLOTS / 2;
 
 /// All sessions of an edge, and the services that they share. Cheap to clone.
 #[derive(Clone)]
@@ -254,17 +256,31 @@ impl Sessions {
         (delivery, registration)
     }
 
+    /// Waits until it is the turn of `slot`. `is_empty` is the caller's memory between the slots.
+    async fn wait_for_slot(&self, slot: usize, is_empty: &mut bool) {
+        let (clock, period) = (&self.state.deps.clock, TICK_INTERVAL / SLOTS as u32);
+        if slot.is_multiple_of(SLOTS_WHILE_EMPTY) {
+            *is_empty = self.shared.slots.iter().all(|slot| slot.lock().is_empty());
+            if *is_empty {
+                clock.tick(period * SLOTS_WHILE_EMPTY as u32).await;
+            }
+        }
+        if !*is_empty {
+            clock.tick(period).await;
+        }
+    }
+
     /// Checks the timers of each slot once a second, and sweeps the relays.
     async fn run_timers(self, relay_supervisor: ActorRef<()>) {
         let deps = self.state.deps.clone();
-        let mut at = 0;
+        let (mut at, mut is_empty) = (0, false);
         let mut behind = LagCounter::default();
         let stall = self.state.config.sessions.write_stall;
         loop {
             tokio::select! {
                 biased;
                 () = deps.stop.cancelled() => break,
-                () = deps.clock.tick(TICK_INTERVAL / SLOTS as u32) => {}
+                () = self.wait_for_slot(at, &mut is_empty) => {}
             }
             let (now, wall_ms) = (deps.clock.now(), deps.clock.wall_ms());
             for row in self.shared.slots[at].lock().values() {

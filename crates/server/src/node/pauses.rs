@@ -19,8 +19,12 @@ const MAX_SHIFT: Duration = Duration::from_millis(10);
 pub(super) async fn watch(node: NodeContext) {
     let (mut pauses, mut pause_stats) = (Pauses::default(), PauseStats::default());
     loop {
+        let interval = pauses.next_interval(node.clock.now(), node.clock.cpu_time());
         let earliest = node.clock.now() + Pauses::TICK_INTERVAL - MAX_SHIFT;
-        let due = node.clock.next_tick(Pauses::TICK_INTERVAL).max(earliest);
+        let due = match interval == Pauses::TICK_INTERVAL {
+            true => node.clock.next_tick(interval).max(earliest),
+            false => node.clock.next_tick(interval),
+        };
         node.clock.sleep_until(due).await;
         let now = node.clock.now();
         node.backlog.record_tick(now);

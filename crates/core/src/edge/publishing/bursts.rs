@@ -22,8 +22,10 @@ const BYTES_PER_WEIGHT: usize = 4 << 10;
 const MAX_WEIGHT: usize = 4;
 /// The longest that a burst delays the next, for example while its shards have no majority.
 pub(super) const MAX_DELAY: Duration = Duration::from_millis(50);
-/// A burst covers this many shards for each leader. With one, the syncs cost more than the larger entries save.
+/// A burst covers this many shards for each leader, and at least [`MIN_SHARDS`]. With fewer, the
+/// further syncs cost more than the larger entries save.
 const SHARDS_PER_LEADER: usize = 2;
+const MIN_SHARDS: usize = 8;
 /// With only one leader, it covers this many.
 const SHARDS_OF_ONLY_LEADER: usize = 16;
 /// A burst covers at least this fraction of the waiting shards, which bounds their wait.
@@ -137,7 +139,7 @@ impl Publishing {
         let waiting = bursts.waiting.len();
         let turn = match self.ready.len() {
             0 | 1 => SHARDS_OF_ONLY_LEADER,
-            leaders => SHARDS_PER_LEADER * leaders,
+            leaders => MIN_SHARDS.max(SHARDS_PER_LEADER * leaders),
         };
         let count = match is_busy {
             true => turn.max(waiting.div_ceil(MAX_TURNS)).min(waiting),

@@ -95,3 +95,17 @@ fn recent_pauses_are_summarized() {
     let wait = summary.wait.as_millis();
     assert!((180..190).contains(&wait), "{summary:?}");
 }
+
+#[test]
+fn only_an_idle_node_without_a_recent_pause_ticks_less_often() {
+    let (mut pauses, ms) = (Pauses::default(), Duration::from_millis);
+    let mut interval =
+        |now, used: Option<u64>| pauses.next_interval(ms(now), used.map(ms)).as_millis();
+    assert_eq!(interval(0, Some(500)), 100);
+    assert_eq!(interval(100, Some(501)), 250);
+    assert_eq!(interval(350, Some(550)), 100);
+    assert_eq!(interval(450, None), 100);
+    pauses.next_interval(ms(500), Some(ms(550)));
+    pauses.record_tick(ms(600), ms(700));
+    assert_eq!(pauses.next_interval(ms(700), Some(ms(550))), ms(100));
+}

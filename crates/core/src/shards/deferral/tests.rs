@@ -10,8 +10,8 @@ fn new_entries_wait_for_the_end_of_the_period() {
     for now in [1_200, 1_230, 1_399] {
         assert_eq!(deferral.send_at(MS(now), 42), Some(MS(1_400)));
     }
-    assert_eq!(deferral.send_at(MS(1_200), 34), Some(MS(1_400)));
-    assert_eq!(deferral.send_at(MS(1_200), 33), None, "it is catching up");
+    assert_eq!(deferral.send_at(MS(1_200), 26), Some(MS(1_400)));
+    assert_eq!(deferral.send_at(MS(1_200), 25), None, "it is catching up");
 }
 
 #[test]
@@ -25,8 +25,10 @@ fn nothing_waits_for_a_while_after_a_slow_commit() {
 #[test]
 fn a_busy_group_sends_its_delayed_appends_every_few_commits() {
     let mut deferral = Deferral::default();
-    let sent: Vec<u64> = (1..50).filter(|index| deferral.on_commit(*index)).collect();
-    assert_eq!(sent, [16, 32, 48]);
+    let sent: Vec<u64> = (1..100)
+        .filter(|index| deferral.on_commit(*index))
+        .collect();
+    assert_eq!(sent, [32, 64, 96]);
     assert!(!deferral.on_commit(3), "an older index changes nothing");
 }
 
@@ -34,10 +36,10 @@ fn a_busy_group_sends_its_delayed_appends_every_few_commits() {
 fn commits_end_a_race_early_but_not_a_suspension() {
     let mut deferral = Deferral::default();
     deferral.on_slow_commit(MS(1_000));
-    deferral.on_commit(15);
-    assert_eq!(deferral.send_at(MS(1_100), 16), None);
-    deferral.on_commit(16);
-    assert_eq!(deferral.send_at(MS(1_100), 17), Some(MS(1_200)));
+    deferral.on_commit(31);
+    assert_eq!(deferral.send_at(MS(1_100), 32), None);
+    deferral.on_commit(32);
+    assert_eq!(deferral.send_at(MS(1_100), 33), Some(MS(1_200)));
 
     deferral.suspend(MS(1_200));
     deferral.on_slow_commit(MS(1_200));
@@ -60,4 +62,8 @@ fn what_counts_as_slow_follows_the_usual_commit_time() {
     assert!((MS(31)..=MS(32)).contains(&after(100, 8)));
     assert_eq!(after(100, 500), MS(50));
     assert_eq!(after(100, 1), MS(10));
+    assert_eq!(
+        [false, true].map(|is_busy| deferral.wait_for_commit(is_busy)),
+        [MS(10), MS(30)]
+    );
 }

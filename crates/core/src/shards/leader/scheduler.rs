@@ -126,15 +126,15 @@ impl<S> Scheduler<S> {
         }
     }
 
-    /// Starts a round. The next may start once half of its turns have ended, because the others may
-    /// belong to shards with slow replicas.
+    /// Starts a round. The next may start once three quarters of its turns have ended, because the
+    /// others may belong to shards with slow replicas.
     fn start(&mut self, now: Duration, turns: usize, is_cpu_busy: bool) -> RoundId {
         if self.missing > 0 && is_cpu_busy {
             // The whole node may have become slower.
             self.limit = (self.limit * 2).min(Self::MAX_LIMIT);
         }
         self.coalescing.record(turns);
-        self.missing = turns.div_ceil(2);
+        self.missing = (turns * 3).div_ceil(4);
         self.round = RoundId {
             number: self.round.number + 1,
             started: now,

@@ -2,23 +2,23 @@
 
 use fanfare_core::outage::{Interest, Outage, SilentShards};
 
-use super::{Row, SLOTS, Sessions, TICK_INTERVAL};
+use super::{Row, SLOTS, Sessions};
 use crate::session::messages::Msg;
 
 /// The most sessions that end in each tenth of a second. The other nodes then get about 4,000 new
 /// sessions a second, which they can open beside their usual work.
 const MAX_MOVED_PER_SLOT: usize = 400;
 /// The outage is updated after this many slots, which is at least as often as the node reports
-/// its coverage.
+/// its coverage while it has sessions.
 const SLOTS_PER_UPDATE: usize = SLOTS / 4;
 
 impl Sessions {
     /// Runs until the node stops. Each slot is checked once a second, which spreads the reconnects.
     pub(super) async fn move_on_outage(self) {
         let (state, common) = (&self.state, self.common());
-        let mut silent = SilentShards::default();
+        let (mut silent, mut is_empty) = (SilentShards::default(), false);
         for slot in (0..SLOTS).cycle() {
-            state.deps.clock.tick(TICK_INTERVAL / SLOTS as u32).await;
+            self.wait_for_slot(slot, &mut is_empty).await;
             if slot == 0 {
                 let now = state.deps.clock.now();
                 silent.topics = common.relays.silent_shards(now);

@@ -128,8 +128,11 @@ async fn a_refused_connection_is_known_although_the_heartbeats_still_work() {
     *firewall.0.lock() = true;
     assert!(clients.can_connect(address).await, "none was needed");
     let (_drafts, sent) = mpsc::channel(1);
-    let mut responses = clients.peer(NodeId(2)).unwrap().publish(sent);
-    assert!(responses.recv().await.is_none());
+    let mut responses = clients
+        .peer(NodeId(2))
+        .unwrap()
+        .publish(batches(sent, |_| 0));
+    assert!(responses.next().await.is_none());
     assert!(members.copies(envelope(2)).await.is_ok());
     assert!(!clients.can_connect(address).await);
     *firewall.0.lock() = false;

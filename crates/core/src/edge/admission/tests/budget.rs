@@ -41,8 +41,8 @@ fn the_budget_follows_the_cpu_time_and_not_the_threads() {
 #[test]
 fn a_node_that_uses_only_its_budget_soon_reaches_all_cores() {
     let mut process = Process::with_threads(64);
-    for _ in 0..15 {
-        process.run(200, process.budget.cpus().into());
+    for _ in 0..3_000 {
+        process.run(1, process.budget.cpus().into());
     }
     assert_eq!(process.budget.cpus(), 64);
 }

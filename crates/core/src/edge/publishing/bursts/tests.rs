@@ -159,5 +159,5 @@ fn with_several_leaders_a_few_drafts_take_turns_and_wait_for_the_whole_burst() {
     publishing.bursts.deadline = NOW + MAX_DELAY;
     assert_eq!(send(&mut publishing, NOW).len(), 0);
     acknowledge(&mut publishing, &first[..1]);
-    assert_eq!(send(&mut publishing, NOW).len(), 2 * SHARDS_PER_LEADER);
+    assert_eq!(send(&mut publishing, NOW).len(), MIN_SHARDS);
 }

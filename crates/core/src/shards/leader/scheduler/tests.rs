@@ -39,10 +39,12 @@ fn batches_that_are_ready_during_a_round_share_the_next() {
 #[test]
 fn a_slow_shard_does_not_delay_the_others_of_its_round() {
     let mut scheduler = Scheduler::default();
+    for shard in "abcs".chars() {
+        scheduler.request(shard);
+    }
+    let round = start(&mut scheduler, NOW, "abcs");
     scheduler.request('a');
-    scheduler.request('s');
-    let round = start(&mut scheduler, NOW, "as");
-    scheduler.request('a');
+    assert!(!scheduler.end_turn(round, NOW) && !scheduler.end_turn(round, NOW));
     assert!(scheduler.end_turn(round, NOW));
     start(&mut scheduler, NOW, "a");
 }
