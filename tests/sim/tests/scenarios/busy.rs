@@ -24,6 +24,9 @@ const RESPONSE_LIMIT: Duration = secs(6);
 const GRACE: Duration = secs(2);
 /// After an outage, a backend offers more than twice the capacity.
 const BACKLOG_RATE: u32 = 3_000;
+/// A storm together with that backlog adds about 300 ms to the quiet user's delay, however short that is
+/// under a paced load. So its limit is based on a usual delay of at least this.
+const USUAL_DELAY_WITH_BACKLOG: Duration = Duration::from_millis(160);
 
 /// Collects the missed targets, so that one run shows all of them.
 struct Targets {
@@ -179,6 +182,8 @@ fn a_storm_after_an_outage_of_a_minute_ends_by_itself() {
         let (mut cluster, errors) = (Cluster::start(SHARDS)?, Errors::default());
         let quiet = cluster.run(QuietUser::start(NODES))??;
         let (users, paced, mut targets) = connect_paced(&mut cluster, 200, NODES, &quiet)?;
+
+        targets.usual_delay = targets.usual_delay.max(USUAL_DELAY_WITH_BACKLOG);
 
         drop(quiet);
         NODES.iter().for_each(|at| cluster.kill(*at));

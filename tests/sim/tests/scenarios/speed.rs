@@ -17,7 +17,7 @@ const FAR: Duration = millis(20);
 /// The time of a sync on the simulated disk.
 const SYNC: Duration = millis(1);
 
-const MAX_POLLS: usize = 30;
+const MAX_POLLS: usize = 24;
 /// A message that meets a heartbeat may have another chain, so the median of this many counts.
 const LONE_MESSAGES: u32 = 9;
 /// These messages open the connections, and outlast the leader's memory of the overlapping appends of
