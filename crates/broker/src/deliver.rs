@@ -28,7 +28,7 @@ const MAX_REQUESTS: usize = 4_096;
 /// The interval between digests.
 const DIGEST_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The link to one edge. Topics put messages in its send queue, and whoever polls
+/// The link to one edge. Topics put messages in its send queue, and the task that polls
 /// [`Self::outgoing`] takes them from there.
 pub(crate) struct DeliveryLink {
     pub(crate) id: LinkId,

@@ -2,7 +2,7 @@
 //!
 //! It reads drafts up to a limit, returns their verdicts, and tracks which runs of each stream and
 //! shard a `Reroute` has closed. The shard's actor decides the outcome of each draft. The link has no
-//! task: whoever polls the verdicts also reads the drafts.
+//! task: the task that polls the verdicts also reads the drafts.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

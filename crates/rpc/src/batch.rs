@@ -1,6 +1,6 @@
 //! Streams of batches, which carry the values of a link without a task to pass them on.
 //!
-//! Whoever polls a link's stream does the link's work. Between nodes that is the task of the gRPC
+//! The task that polls a link's stream does the link's work. Between nodes that is the task of the gRPC
 //! call, and within a node it is the receiver itself.
 
 use std::collections::VecDeque;

@@ -1,3 +1,5 @@
+//! Tests of when a node's CPU counts as busy.
+
 use super::*;
 
 /// Returns the verdict on a second in which the workers have worked for `worked_ms` in all.

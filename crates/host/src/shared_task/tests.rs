@@ -1,3 +1,5 @@
+//! Tests of how the futures of one task are woken, and of when the task ends.
+
 use tokio::sync::oneshot;
 
 use super::*;

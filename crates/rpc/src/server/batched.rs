@@ -62,7 +62,7 @@ impl BatchStream {
     }
 
     /// Returns the responses, until the caller disconnects or is refused, or the endpoint closes.
-    /// Whoever polls them also reads and serves the calls.
+    /// The task that polls them also reads and serves the calls.
     pub(super) fn serve(
         mut self,
         mut incoming: Streaming<pb::RaftCalls>,

@@ -1,3 +1,5 @@
+//! Tests of when small appends use their group's own stream.
+
 use super::*;
 
 #[test]
