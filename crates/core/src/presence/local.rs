@@ -97,8 +97,8 @@ struct PendingClaimRequest {
     changed: BTreeMap<Visit, Cause>,
 }
 
-/// Why a claim is queued. Of several causes, the greatest counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// Why a claim is queued. Of several causes, the latest counts, but a lapse replaces no other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Cause {
     /// The shown data has lapsed.
     Lapse,
@@ -106,6 +106,21 @@ enum Cause {
     Connection,
     /// A client has asked to leave.
     Leave,
+}
+
+impl Cause {
+    /// Returns the grace period that a member's claim carries, if `left_ms` of it remain here.
+    fn claimed_grace_ms(self, left_ms: u64) -> u64 {
+        match self {
+            Self::Leave => left_ms,
+            // The period may be over by now, during a poll's stay or on a slow link. A claim of 0
+            // would be an explicit leave, and end the member's grace periods at other nodes too.
+            Self::Connection => left_ms.max(1),
+            // The leader already has the period, and a leave at another node may have ended it
+            // since. It needs only the time for which the next data lingers.
+            Self::Lapse => left_ms.clamp(1, LINGER_MS),
+        }
+    }
 }
 
 impl PendingClaimRequest {
@@ -311,14 +326,11 @@ impl Local {
         let shard = link.turns.pop_front()?;
         let ask = link.asks.get_mut(&shard)?;
         let (mut claims, mut bytes, mut complete) = (Vec::new(), 0, None);
-        // A member's grace period may be over by now, during a poll's stay or on a slow link. A
-        // claim of 0 would tell the leader that this member has left explicitly, and end its grace
-        // periods at other nodes too. So all other claims have at least 1 ms.
-        let mut add = |visit: &Visit, row: Option<&Row>, has_left: bool| {
+        let mut add = |visit: &Visit, row: Option<&Row>, cause: Cause| {
             let gone = Row::default();
             bytes += cost(visit, row.unwrap_or(&gone));
             let row = row.unwrap_or(&gone);
-            let mut last = claim(visit, row, u64::from(!has_left), now);
+            let mut last = claim(visit, row, cause, now);
             // If the shown data has lapsed, send two claims. The first gives the leader the data,
             // in case no other node has any. The second has no data, which tells the leader to
             // prefer the data of another node.
@@ -338,15 +350,15 @@ impl Local {
         if let Some(from) = ask.rest.take() {
             let rest = self.rows.range((from, Bound::Unbounded));
             let mut rest = rest.take_while(|(visit, _)| visit.shard == shard);
-            match rest.find(|(visit, row)| !add(visit, Some(row), false)) {
+            match rest.find(|(visit, row)| !add(visit, Some(row), Cause::Connection)) {
                 Some((last, _)) => ask.rest = Some(Bound::Excluded(last.clone())),
                 None => complete = Some(self.rejoin_deadline.saturating_sub(now)),
             }
         } else {
             while let Some((visit, cause)) = ask.changed.pop_first() {
                 let row = self.rows.get(&visit);
-                let is_needed = row.is_some() || cause > Cause::Lapse;
-                if is_needed && !add(&visit, row, cause == Cause::Leave) {
+                let is_needed = row.is_some() || cause != Cause::Lapse;
+                if is_needed && !add(&visit, row, cause) {
                     break;
                 }
             }
@@ -422,7 +434,9 @@ impl Local {
                     link.turns.push_back(visit.shard);
                 }
                 let queued = ask.changed.entry(visit.clone()).or_insert(cause);
-                *queued = cause.max(*queued);
+                if cause != Cause::Lapse {
+                    *queued = cause;
+                }
             }
         }
     }
@@ -448,7 +462,7 @@ fn open_source(by: ConnectionId, data: MemberData, set_ms: i64) -> Source<Connec
     }
 }
 
-fn claim(visit: &Visit, row: &Row, least_grace_ms: u64, now: u64) -> Claim {
+fn claim(visit: &Visit, row: &Row, cause: Cause, now: u64) -> Claim {
     let topic = visit.topic.clone();
     let grace_ms = row.grace_until.saturating_sub(now);
     let Who::Member(id) = &visit.who else {
@@ -462,7 +476,7 @@ fn claim(visit: &Visit, row: &Row, least_grace_ms: u64, now: u64) -> Claim {
     let member = MemberClaim {
         id: id.clone(),
         connected: row.connections > 0,
-        grace_ms: grace_ms.max(least_grace_ms),
+        grace_ms: cause.claimed_grace_ms(grace_ms),
         stays_ms: row.stays_until.saturating_sub(now),
         data: row.sources.data().cloned(),
         data_age_ms: now.saturating_add_signed(set_ms.saturating_neg()),

@@ -107,6 +107,24 @@ fn data_that_lapses_ends_no_grace_period_on_another_node() {
 }
 
 #[test]
+fn data_that_lapses_does_not_bring_back_a_grace_period_that_a_leave_has_ended() {
+    let mut world = World::new();
+    world.join(1, "anna", None);
+    world.part(1, "anna", End::Lost { stay_ms: 15_000 });
+    world.join(1, "anna", Some("1"));
+    world.pass(10_000);
+    world.part(1, "anna", LOST);
+    world.pass(500);
+    world.join(LAPTOP, "anna", None);
+    world.pass(500);
+    world.part(LAPTOP, "anna", End::Left);
+    world.pass(3_000);
+    assert_eq!(world.subscriber.names(), ["anna"]);
+    world.pass(2_000);
+    assert!(world.subscriber.here.is_empty());
+}
+
+#[test]
 fn the_data_of_a_closed_tab_does_not_last_for_the_stay_of_a_poll_without_data() {
     let (mut world, _) = two_devices(1);
     world.join(1, "anna", None);

@@ -157,6 +157,21 @@ fn a_loss_that_is_reported_after_its_grace_period_ends_none_on_another_node() {
 }
 
 #[test]
+fn a_leave_that_a_join_has_followed_ends_no_grace_period_on_another_node() {
+    let mut world = anna_and_ben();
+    world.join(1, "anna", None);
+    world.pass(1_000);
+    world.part(0, "anna", End::Left);
+    world.join(0, "anna", None);
+    world.part(0, "anna", LOST);
+    world.now += GRACE_MS;
+    world.part(1, "anna", LOST);
+    assert!(world.send(1) && world.arrive(1));
+    world.pass(GRACE_MS - 1);
+    assert_eq!(world.subscriber.names(), ["anna", "ben"]);
+}
+
+#[test]
 fn the_newest_data_wins_under_every_leader_and_a_join_without_data_keeps_it() {
     let mut world = World::new();
     world.join(2, "anna", Some("1"));
