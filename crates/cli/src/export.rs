@@ -4,6 +4,8 @@
 pub mod contents;
 pub mod marker;
 
+use std::collections::BTreeMap;
+
 use fanfare_client::{
     Admin, AdminError, Class, PatternRules, Quota, Received, RuleLayer, TopicPattern, TopicRow,
 };
@@ -63,9 +65,12 @@ pub fn run(args: &Export) -> Result<(), Failure> {
         let missing = topics.missing();
         export.end(&missing)?;
         output::note(&export.describe());
-        if export.gaps > 0 {
-            let gaps = count(export.gaps, "gap");
-            output::note(&format!("{gaps}: messages expired during the export"));
+        for (reason, gaps) in &export.gaps {
+            output::note(&format!(
+                "warning: the export has {} with the reason `{reason}`, whose messages the cluster \
+                 no longer has",
+                count(*gaps, "gap")
+            ));
         }
         if export.without_rule > 0 {
             output::note(&format!(
@@ -152,7 +157,8 @@ struct Exporter {
     without_rule: u64,
     topics: u64,
     messages: u64,
-    gaps: u64,
+    /// The number of gaps for each reason, apart from those of deleted messages.
+    gaps: BTreeMap<String, u64>,
 }
 
 impl Exporter {
@@ -257,8 +263,10 @@ impl Exporter {
             match &exported.item {
                 Received::Message(_) => self.messages += 1,
                 // The gap stays in the backup, so that every position is accounted for.
-                Received::Gap(gap) => self.gaps += u64::from(!gap.reason.is_deleted()),
-                Received::Other(_) => {}
+                Received::Gap(gap) if !gap.reason.is_deleted() => {
+                    *self.gaps.entry(gap.reason.to_string()).or_default() += 1;
+                }
+                Received::Gap(_) | Received::Other(_) => {}
             }
             exported.put(&mut lines);
             lines.push(b'\n');

@@ -75,6 +75,8 @@ fn a_bad_block_fails_its_readers_until_a_repair_turns_it_into_a_gap() -> Result<
             (1..=8).contains(&lost),
             "a block of 8 KiB had {lost} messages"
         );
+        let export = piped(node, &["export"]).await?.done()?;
+        contains(&export.stderr, &["warning: ", "the reason `data_loss`"])?;
         scrub(cluster).await
     })
 }
