@@ -1,10 +1,11 @@
 //! A day in production, compressed into two hours: a secured cluster under a mixed load, whose
-//! retention, tokens and scrubs last a minute. The checkers must find nothing, and no node may grow.
+//! retention, values, tokens and scrubs last a minute. The checkers must find nothing, and no node may grow.
 
 mod cycles;
 mod rounds;
 mod samples;
 mod tiers;
+mod values;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -26,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 use crate::secured::{Issuer, require_tokens, tls_machine};
 use crate::testbed::{SHARDS, TIMEOUT, endpoints, ensure_descriptors};
 
-/// The retention of messages, the lifetime of tokens, and the interval between scrubs.
+/// The retention of messages, the lifetime of values and tokens, and the interval between scrubs.
 const CYCLE: Duration = Duration::from_secs(60);
 /// A run must see one cycle of each kind in this many seconds, which makes 50 in two hours.
 const SECONDS_PER_CYCLE: u64 = 144;
@@ -168,6 +169,9 @@ impl Soak {
             self.fanfare(&format!("topic set {pattern} {rules}"))
                 .await?;
         }
+        let rules = format!("--state shared --value-age {age} --retain-age {age}");
+        self.fanfare(&format!("topic set {} {rules}", values::PATTERN))
+            .await?;
         Ok(Box::pin(admin.await_rules()).await?)
     }
 

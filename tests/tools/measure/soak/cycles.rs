@@ -40,6 +40,7 @@ impl Soak {
             self.repeat(SCRUBS, || self.await_scrubs()),
             self.repeat("snapshots", || self.take_snapshot()),
             self.repeat(WILDCARD, || self.follow_tiers()),
+            self.run_values(),
         );
     }
 
