@@ -262,7 +262,8 @@ struct Runner {
     events: Arc<EventLog>,
     screen: Screen,
     attempts: BTreeMap<Fault, Attempts>,
-    /// Faults that have not run yet because other faults occupied all nodes.
+    /// Faults that must run alone, because other faults occupied all nodes, or may have left no
+    /// majority for the election that they should cause.
     deferred: BTreeSet<Fault>,
     windows: Vec<Window>,
     recoveries: Vec<Duration>,
@@ -271,7 +272,7 @@ struct Runner {
 }
 
 impl Runner {
-    /// Runs all steps, then each skipped fault on its own. Stops if the cluster does not recover.
+    /// Runs all steps, then each deferred fault on its own. Stops if the cluster does not recover.
     async fn execute(&mut self, steps: &[Step]) -> Result<()> {
         let mut healthy = true;
         for step in steps {
@@ -331,6 +332,10 @@ impl Runner {
             let led = self.cluster.led(&before, &active.targets);
             let attempts = self.attempts.entry(active.fault).or_default();
             attempts.reelected_since += u64::from(*installed && !led.is_disjoint(&reelected));
+            if actives.len() > 1 && active.fault.changes_leaders() && attempts.reelected_since == 0
+            {
+                self.deferred.insert(active.fault);
+            }
             touched.extend(led);
             if active.fault == Fault::Join {
                 touched.extend(before.changed(&after));
