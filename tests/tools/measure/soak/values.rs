@@ -20,13 +20,14 @@ pub(super) const PATTERN: &str = "fleet.*";
 const EXPIRED: &str = "expired values";
 /// Enough topics to reach most shards.
 const TOPICS: u64 = 32;
-/// This makes 144,000 names in two hours.
+/// This interval makes 144,000 names in two hours, which is enough for a leak to show.
 const SET_INTERVAL: Duration = Duration::from_millis(50);
 /// A value is renewed when this many newer ones exist, which is at a third of its age.
 const RENEW_AFTER: u64 = (CYCLE.as_millis() / SET_INTERVAL.as_millis() / 3) as u64;
 /// Each change of leader may delay an expiry by ten seconds.
 const MAX_DELAY: Duration = Duration::from_secs(30);
-/// The state is read after the expiries whose offsets are multiples of this.
+/// The state is read after each expiry whose offset is a multiple of this number, so that reads stay a
+/// small part of the load.
 const READ_EVERY: u64 = 20;
 
 /// The values whose expiry has not arrived, each with the time before its latest publish.
