@@ -11,7 +11,7 @@ from time import monotonic as now
 
 from .credentials import token
 from .verdict import NEVER, RECOVERY, Service, quantile
-from .wire import Address, Connection, Refused, ask, batch, bearer, connect, post
+from .wire import Address, Connection, Refused, ask, batch, bearer, connect, failure_code, post
 
 PATIENCE = 10  # The seconds after which a request counts as unanswered, which is twice the publish timeout.
 
@@ -89,16 +89,19 @@ class QuietUser(Bystander):
         request = self.request(number, self.topics[topic])
         idle = self.idle[address]
         idle[:] = [connection for connection in idle if not connection.closed]
-        with suppress(OSError):
+        try:
             async with asyncio.timeout(PATIENCE):
                 connection = idle.pop() if idle else await connect(address)
                 response = await connection.request(request)
-            idle.append(connection)
-            # A batch reports the errors of its messages with status 200.
-            if response.status == 200 and b'"code"' not in response.body:
-                self.acked[number] = now()
-            else:
-                self.refused[number] = response.code
+        except OSError as why:
+            self.refused[number] = failure_code(why)
+            return
+        idle.append(connection)
+        # A batch reports the errors of its messages with status 200.
+        if response.status == 200 and b'"code"' not in response.body:
+            self.acked[number] = now()
+        else:
+            self.refused[number] = response.code
 
     async def observe(self, began: float, ended: float) -> Service:
         """Waits until the period is over, and each of its messages has arrived, has failed, or is overdue."""
@@ -158,8 +161,8 @@ class Newcomers(QuietUser):
             self.acked[number] = self.delivered[number] = now()
         except Refused as why:
             self.refused[number] = why.code
-        except OSError:
-            self.refused[number] = "no_response"
+        except OSError as why:
+            self.refused[number] = failure_code(why)
 
 
 class Feed(Bystander):

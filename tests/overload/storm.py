@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from .credentials import RsaKey, token
 from .verdict import NEVER, quantile
-from .wire import Address, Connection, Refused, ask, backoff, connect, get, json_frame
+from .wire import Address, Connection, Refused, ask, backoff, connect, failure_code, get, json_frame
 from .worker import Start
 
 ROOM_SIZE, CARDS = 20, 10
@@ -85,7 +85,7 @@ class Storm:
             except Refused as why:
                 code, delay = why.code, why.retry_after_ms
             except OSError as why:
-                code, delay = "no_response" if isinstance(why, TimeoutError) else "connection_lost", 0
+                code, delay = failure_code(why), 0
             self.errors[code] += 1
             await asyncio.sleep(backoff(tries, delay))
             tries += 1

@@ -48,6 +48,11 @@ class Response(NamedTuple):
         return 1000 * int(found[1]) if found else 0
 
 
+def failure_code(why: OSError) -> str:
+    """Names the failure of a request to which a node has not responded."""
+    return "no_response" if isinstance(why, TimeoutError) else "connection_lost"
+
+
 def backoff(tries: int, retry_after_ms: int) -> float:
     """Returns the seconds that a client waits after an error."""
     return random.uniform(0, min(30, 0.5 * 2 ** tries)) + retry_after_ms / 1000
