@@ -1,4 +1,5 @@
-//! Round-trips a payload through a server-sent event, and parses an arbitrary event stream.
+//! Round-trips a payload through a server-sent event, and parses arbitrary event streams and frames
+//! of a node.
 #![no_main]
 
 use std::sync::Arc;
@@ -8,7 +9,8 @@ use fanfare_core::message::{Content, Message, Meta};
 use fanfare_core::name::TopicName;
 use fanfare_core::position::Position;
 use fanfare_core::rule::Html;
-use fanfare_protocol::json::Received;
+use fanfare_protocol::json::server_frame::ServerFrame;
+use fanfare_protocol::json::{Received, time};
 use fanfare_protocol::run::{Carrier, EncodedRun, Format};
 use fanfare_protocol::sse::Parser;
 
@@ -16,7 +18,12 @@ const LARGEST: usize = 1 << 20;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     drop(Parser::new(LARGEST).push(data, &mut Vec::new()));
-    drop(Received::read(&String::from_utf8_lossy(data)));
+    let text = String::from_utf8_lossy(data);
+    drop(Received::read(&text));
+    drop(ServerFrame::read(data));
+    if let Some(wall_ms) = time::parse(&text) {
+        assert_eq!(time::parse(&time::text(wall_ms)), Some(wall_ms));
+    }
     let topic: TopicName = "news".parse().expect("a name");
     for kind in ["text/plain", "application/octet-stream"] {
         let content = Content {

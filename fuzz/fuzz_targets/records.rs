@@ -3,7 +3,7 @@
 #![no_main]
 
 use bytes::Bytes;
-use fanfare_core::position::Offset;
+use fanfare_core::position::{Epoch, Offset};
 use fanfare_rpc::convert::stored::tables::{self, FiledDecoder, RecordsRequest, RecordsResponse};
 
 fn read_record(key: &[u8], value: &Bytes) {
@@ -16,6 +16,13 @@ fn read_record(key: &[u8], value: &Bytes) {
         assert_eq!(
             (tables::decode_name(name), of, at),
             (Ok(topic), stream, offset)
+        );
+    }
+    drop(tables::split_value_key(key));
+    if let Ok(Some(stored)) = tables::decode_value(Epoch(7), value) {
+        assert_eq!(
+            tables::decode_value(Epoch(7), &tables::encode_value(&stored)),
+            Ok(Some(stored))
         );
     }
     if let Ok(Some(row)) = tables::decode_row(value) {
