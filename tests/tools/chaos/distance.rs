@@ -18,7 +18,7 @@ const ROUND_TRIP: Duration = Duration::from_millis(2);
 /// The time that tests/chaos/chaosfs.c adds to each sync.
 pub(super) const SYNC_MS: u64 = 3;
 const QUEUE: u16 = 1;
-/// Enough connections that one of them is not slowed down by a busy CPU.
+/// Enough measurements that one of them is not slowed down by a busy CPU.
 const PROBES: usize = 10;
 
 /// Delays all packets between nodes until this process exits, and returns the round trip that a
@@ -37,6 +37,23 @@ pub(super) async fn begin(cluster: &Cluster) -> Result<Duration> {
     ensure!(
         shortest >= ROUND_TRIP,
         "a round trip takes only {shortest:?}"
+    );
+    Ok(shortest)
+}
+
+/// Returns the time of a sync in a node's container. The file is in memory, so this is the delay alone.
+pub(super) async fn sync_delay(cluster: &Cluster) -> Result<Duration> {
+    let dd = "dd if=/dev/zero of=/dev/shm/probe count=1 conv=fdatasync 2>&1";
+    let mut shortest = Duration::MAX;
+    for _ in 0..PROBES {
+        let report = cluster.nodes[0].inside(&["sh", "-c", dd]).await?;
+        let seconds = (report.split(", ").find_map(|part| part.strip_suffix(" s")))
+            .with_context(|| format!("dd reported no time: {report}"))?;
+        shortest = shortest.min(Duration::from_secs_f64(seconds.parse()?));
+    }
+    ensure!(
+        shortest >= Duration::from_millis(SYNC_MS),
+        "a sync takes only {shortest:?}"
     );
     Ok(shortest)
 }
