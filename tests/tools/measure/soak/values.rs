@@ -1,5 +1,6 @@
 //! Sets values under names that never return, and checks that each expires once, and neither early nor
-//! much too late (S4). A node that keeps anything of an expired value therefore grows.
+//! much too late (S4). A node that keeps expired values therefore grows, although the limit of
+//! growth only reveals a leak of more than about 100 bytes for each.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
