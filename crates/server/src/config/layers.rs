@@ -270,6 +270,8 @@ impl Layers {
             {
                 self.problems
                     .push(Problem::new(&key, entries::advice(list)));
+            } else if let Some(meant) = without_table(&key) {
+                self.problems.push(Problem::misplaced(&key, meant));
             } else {
                 self.problems.push(Problem::unknown(&key, nearest(&key)));
             }
@@ -417,6 +419,12 @@ fn is_hidden(key: &str, value: &Value) -> bool {
 
 fn known(key: &str) -> bool {
     all_keys().iter().any(|k| k == key)
+}
+
+/// Returns the known key that `key` ends with. A line that is appended to a file joins its last table.
+fn without_table(key: &str) -> Option<&str> {
+    let mut ends = key.match_indices('.').map(|(at, _)| &key[at + 1..]);
+    ends.find(|end| known(end))
 }
 
 fn nearest(key: &str) -> Option<String> {

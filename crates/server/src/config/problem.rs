@@ -53,6 +53,12 @@ impl Problem {
             .unwrap_or_default();
         Self::new(key, format!("unknown key{hint}"))
     }
+
+    pub(super) fn misplaced(key: &str, meant: &str) -> Self {
+        let advice = "In a file, put that key before the first table";
+        let what = format!("unknown key, did you mean `{meant}`? {advice}");
+        Self::new(key, what)
+    }
 }
 
 /// All problems with a configuration.

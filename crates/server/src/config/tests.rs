@@ -169,6 +169,12 @@ fn one_mistake_is_reported_as_one_problem() {
             "insecure_open",
             "--insecure-open",
         ),
+        (
+            "advertise",
+            "votes_only = true\nadvertise",
+            "peer.votes_only",
+            "did you mean `votes_only`? In a file, put that key before the first table",
+        ),
         ("\"prod\"", "7", "cluster", "expected a string"),
         ("\"prod\"", "", "node.toml", "line 2: "),
     ] {
