@@ -301,17 +301,6 @@ impl Admin {
             .map_err(explain_older_node)
     }
 
-    /// Fails if [`put_pattern`](Self::put_pattern) would refuse these rules as invalid.
-    pub async fn check_pattern(
-        &self,
-        of: &TopicPattern,
-        rules: &PatternRules,
-    ) -> Result<(), AdminError> {
-        self.call_with_retries(async |client| client.check_rule(of, rules).await)
-            .await
-            .map_err(explain_older_node)
-    }
-
     /// Returns whether topics are created by their first message.
     pub async fn create_policy(&self) -> Result<CreatePolicy, AdminError> {
         self.call_with_retries(async |client| client.create_policy().await)

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use fanfare_core::level::VALUE_AGES;
 use fanfare_tests::load::{Operation, Operator, Plan, print_progress, status};
 use fanfare_tests::process::{Process, binary};
 use fanfare_tests::wait;
@@ -14,7 +15,7 @@ use fanfare_tests::wire::http;
 
 use super::actions;
 use super::args::Args;
-use super::gate::{Refusals, verify_no_presence, verify_presence};
+use super::gate::{ADVICE, Refusals, verify_no_presence, verify_presence};
 use super::promises::{PublicNames, Release};
 
 /// Runs all steps of the upgrade. No topic may change its epoch.
@@ -27,6 +28,7 @@ pub(super) async fn upgrade(operator: &mut Operator<'_>, args: &Args) -> Result<
         false => None,
     };
     let refusals = Refusals::of(&operator.cluster.nodes[0].node).await?;
+    verify_dry_run(operator).await?;
     let mut edge = operator.cluster.edge("e1")?;
     for at in 0..operator.cluster.nodes.len() {
         if at + 1 == operator.cluster.nodes.len() {
@@ -76,6 +78,26 @@ pub(super) async fn upgrade(operator: &mut Operator<'_>, args: &Args) -> Result<
     Box::pin(actions::exercise(operator)).await?;
     let end = epochs(operator).await?;
     ensure!(before == end, "epochs {before:?} became {end:?}");
+    Ok(())
+}
+
+/// Verifies that a dry run fails if the old nodes would ignore one of its rules.
+async fn verify_dry_run(operator: &Operator<'_>) -> Result<()> {
+    let status = operator.command(&["cluster", "status", "--json"]).await?;
+    let status: serde_json::Value = serde_json::from_str(&status.stdout)?;
+    let level = status["feature_level"].as_u64();
+    if level.is_none_or(|level| level >= u64::from(VALUE_AGES)) {
+        return Ok(());
+    }
+    let file = tempfile::NamedTempFile::new()?;
+    let rules = "[[rule]]\npattern = 'locks.*'\nstate = 'own'\nvalue_age = '10s'";
+    std::fs::write(&file, rules)?;
+    let path = file.path().to_string_lossy();
+    let args = ["topic", "apply", &path, "--dry-run"];
+    let failure = operator.command(&args).await.err();
+    let failure = format!("{:#}", failure.context("the dry run has passed")?);
+    ensure!(failure.contains(ADVICE), "{failure}");
+    print_progress("a dry run names the rule that the old nodes lack");
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 
 use fanfare_types::level::{INHERITS, ON_DISK, VALUE_AGES};
 use fanfare_types::name::TopicPattern;
-use fanfare_types::rule::{PatternRules, RuleLayer};
+use fanfare_types::rule::{Definition, PatternRules, RuleLayer};
 use fanfare_types::rule_change::{Dropped, RuleChange, RuleOptions, RuleReport};
 
 use super::{Admin, explain_older_node};
@@ -52,6 +52,45 @@ impl Admin {
         .map_err(explain_older_node)
     }
 
+    /// Fails if [`put_pattern`](Self::put_pattern) would refuse these rules.
+    pub async fn check_pattern(
+        &self,
+        of: &TopicPattern,
+        rules: &PatternRules,
+    ) -> Result<(), AdminError> {
+        self.call_with_retries(async |client| client.check_rule(of, rules).await)
+            .await
+            .map_err(explain_older_node)?;
+        // A node of an older release has ignored the rules that it does not know.
+        if rules.level() >= INHERITS {
+            self.require_level_of(rules, "not_ready").await?;
+        }
+        Ok(())
+    }
+
+    /// Fails with `code` if the cluster's feature level is too low for a rule of level 11 or later.
+    async fn require_level_of(&self, rules: &PatternRules, code: &str) -> Result<(), AdminError> {
+        let level = match self.feature_level().await {
+            Err(AdminError::Refused(why)) if why.problem.code.as_str() == "unsupported" => {
+                INHERITS - 1
+            }
+            level => level?,
+        };
+        let needs = rules.level();
+        if needs <= level {
+            return Ok(());
+        }
+        let rule = Definition::set_in(rules).find(|(rule, _)| rule.level == needs);
+        let what = rule.map_or("this combination".into(), |(rule, _)| {
+            format!("`{}`", rule.name)
+        });
+        let why = format!(
+            "{what} needs feature level {needs}: once every node runs a release that has it, run \
+             `fanfare cluster upgrade`"
+        );
+        Err(AdminError::Refused(ServerError::local(code, why).into()))
+    }
+
     /// Deletes the rules of a pattern.
     pub async fn delete_rule(&self, of: &TopicPattern) -> Result<(), AdminError> {
         self.call_with_retries(async |client| client.delete_rule(of).await)
@@ -66,16 +105,9 @@ impl Admin {
         rules: Option<&PatternRules>,
         options: RuleOptions,
     ) -> Result<Dropped, AdminError> {
-        let needs = rules.map_or(0, PatternRules::level);
         // A node of an older release would ignore `value_age`, and report success.
-        if needs >= VALUE_AGES && self.feature_level().await? < needs {
-            let why = format!(
-                "`value_age` needs feature level {needs}: once every node runs a release that has it, \
-                 run `fanfare cluster upgrade`"
-            );
-            return Err(AdminError::Refused(
-                ServerError::local("invalid_argument", why).into(),
-            ));
+        if let Some(rules) = rules.filter(|rules| rules.level() >= VALUE_AGES) {
+            self.require_level_of(rules, "invalid_argument").await?;
         }
         self.call_with_retries(async |client| client.change_rule(of, rules, options).await)
             .await
