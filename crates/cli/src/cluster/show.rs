@@ -11,7 +11,8 @@ use serde_json::{Value, json};
 
 use super::conditions::{add_condition_json, conditions_text, faults_json, round_trips_text};
 use super::resume::hold_text;
-use super::storage::{snapshot_age, usage_json, usage_text};
+use super::storage::{level, snapshot_age, usage_json, usage_text};
+use super::upgrade::unfinished_text;
 use super::zones::{zones_json, zones_text};
 use crate::node::{name_of, reports_draining, role, state};
 use crate::table::{age, or_dash, table};
@@ -97,6 +98,7 @@ pub(super) fn status_text(survey: &Survey, all: bool) -> String {
         text.push_str(&format!("the last snapshot started {} ago\n", age(time)));
     }
     text.extend(few_shards_remark(overview).map(|remark| remark + "\n"));
+    text.extend(unfinished_text(survey));
     text.push_str(&zones_text(survey));
     text.push_str(&format!(
         "metadata version {}, {led} of {} shards have a leader\n",
@@ -234,6 +236,7 @@ pub(super) fn status_json(survey: &Survey) -> Value {
     json!({
         "version": overview.version,
         "faults": faults_json(survey),
+        "feature_level": level(survey),
         "held": survey.hold.is_some(),
         "nodes": overview.nodes.iter().map(node).collect::<Vec<_>>(),
         "remarks": Vec::from_iter(few_shards_remark(overview)),
