@@ -22,6 +22,8 @@ pub(crate) struct Connection {
     http2: AtomicBool,
     /// Set once the fast path has sent a response.
     http1: AtomicBool,
+    /// Set from a response of the fast path until the next request.
+    awaits_request: AtomicBool,
     /// Number of open HTTP/2 streams.
     streams: AtomicUsize,
     /// Monotonic time of the last activity, in milliseconds.
@@ -42,6 +44,7 @@ impl Connection {
             started: AtomicBool::new(false),
             http2: AtomicBool::new(false),
             http1: AtomicBool::new(false),
+            awaits_request: AtomicBool::new(false),
             streams: AtomicUsize::new(0),
             idle_since: AtomicU64::new(millis(context.clock.now())),
         }
@@ -62,6 +65,7 @@ impl Connection {
     /// Cancels the header timeout.
     pub(crate) fn on_request(&self) {
         self.started.store(true, Ordering::Relaxed);
+        self.awaits_request.store(false, Ordering::Relaxed);
     }
 
     /// Returns true once the header timeout no longer applies.
@@ -76,11 +80,13 @@ impl Connection {
     }
 
     /// Completes when a connection served by hyper should shut down gracefully: the listener has
-    /// stopped, or an HTTP/2 connection has had no stream for `idle`. hyper has its own idle timer
-    /// for HTTP/1.1.
+    /// stopped, or the connection has had no request for `idle`. hyper has its own idle timer for
+    /// HTTP/1.1, but does not start it while the input could still be the HTTP/2 preface.
     pub(crate) async fn shutdown_due(&self, idle: Duration) {
-        let is_idle =
-            || self.http2.load(Ordering::Relaxed) && self.streams.load(Ordering::Relaxed) == 0;
+        let is_idle = || match self.http2.load(Ordering::Relaxed) {
+            true => self.streams.load(Ordering::Relaxed) == 0,
+            false => self.awaits_request.load(Ordering::Relaxed),
+        };
         tokio::select! { biased;
             () = Cancelled::new(&self.context.stop) => {}
             () = self.idle_for(idle, is_idle) => {}
@@ -108,6 +114,7 @@ impl Connection {
     pub(crate) fn on_fast_path_response(&self) {
         self.context.clients.end_request();
         self.http1.store(true, Ordering::Relaxed);
+        self.awaits_request.store(true, Ordering::Relaxed);
         let now = millis(self.context.clock.now());
         self.idle_since.store(now, Ordering::Relaxed);
     }

@@ -136,18 +136,24 @@ async fn run(script: &[u8], fast_path: bool) -> ([Transcript; 2], usize) {
     }
     // A preface after a request closes the connection. hyper first rejects a part of the preface,
     // but not the whole, so this response too depends on the size of a read.
-    if has_preface(script) {
+    let sent = sent_text(script);
+    if sent.contains(HTTP2_PREFACE) {
         after_script.closed = false;
         at_end.remove_rejection();
+    }
+    // After a handover, hyper waits for the rest of the preface until the idle timeout.
+    if sent.ends_with(HTTP2_PREFACE.trim_end_matches("SM\r\n\r\n")) {
+        at_end.remove_rejection();
+        at_end.closed = false;
     }
     let fast_path_requests = log.lock().fast_path_requests;
     ([after_script, at_end], fast_path_requests)
 }
 
-fn has_preface(script: &[u8]) -> bool {
+fn sent_text(script: &[u8]) -> String {
     let mut sent = [script, END_OF_HEAD].concat();
     sent.retain(|byte| ![SPLIT, WAIT].contains(byte));
-    String::from_utf8_lossy(&sent).contains(HTTP2_PREFACE)
+    String::from_utf8_lossy(&sent).into_owned()
 }
 
 /// Records a request, and responds with the kind of response that its path names.

@@ -66,6 +66,24 @@ async fn an_idle_connection_is_closed_after_the_idle_timeout() {
     }
 }
 
+#[tokio::test]
+async fn a_part_of_the_http2_preface_does_not_stop_the_idle_timeout() {
+    for part in [&HTTP2[..1], &HTTP2[..HTTP2.len() - 1]] {
+        let limits = test_limits(8);
+        let endpoint = endpoint(limits).await;
+        let mut client = endpoint.connect().await;
+        client.send(REQUEST).await;
+        client.read_to("here").await;
+        client.send(part).await;
+        // The response shows that the listener has also had time to read the part.
+        let mut other = endpoint.connect().await;
+        other.send(REQUEST).await;
+        other.read_to("here").await;
+        endpoint.clock.advance(limits.idle_timeout);
+        assert_eq!(client.end().await, "");
+    }
+}
+
 const HTTP2: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;

@@ -172,6 +172,12 @@ fn a_connection_cannot_switch_to_http2_after_a_request() {
 }
 
 #[test]
+fn a_request_may_be_followed_by_the_first_line_of_the_http2_preface() {
+    let request = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n";
+    compare_with_hyper(&[&request[..], b"PRI * HTTP/2.0"].join(&WAIT));
+}
+
+#[test]
 fn the_fast_path_and_hyper_agree_on_an_invalid_head_that_arrives_in_pieces() {
     let request = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n";
     // "P" could begin the HTTP/2 preface, so after a handover hyper parses both pieces at once.
