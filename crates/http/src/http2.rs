@@ -5,6 +5,7 @@
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use fanfare_host::{SharedTask, TaskOrigin};
 use futures_util::FutureExt as _;
@@ -14,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::connection::Connection;
 use crate::stream_reset::StreamReset;
+use crate::stream_timeout;
 
 tokio::task_local! {
     static STREAM_RESET: CancellationToken;
@@ -26,6 +28,7 @@ pub(crate) struct StreamExecutor {
     connection: Arc<Connection>,
     /// Present if streams may run in the connection's task.
     shared: Option<Arc<SharedStreams>>,
+    write_timeout: Option<Duration>,
 }
 
 /// The streams that run in their connection's task.
@@ -38,9 +41,17 @@ pub(crate) struct SharedStreams {
 }
 
 impl StreamExecutor {
-    pub(crate) fn new(connection: &Arc<Connection>, shared: Option<Arc<SharedStreams>>) -> Self {
+    pub(crate) fn new(
+        connection: &Arc<Connection>,
+        shared: Option<Arc<SharedStreams>>,
+        write_timeout: Option<Duration>,
+    ) -> Self {
         let connection = Arc::clone(connection);
-        Self { connection, shared }
+        Self {
+            connection,
+            shared,
+            write_timeout,
+        }
     }
 }
 
@@ -60,11 +71,15 @@ where
         }
         let reset = CancellationToken::new();
         let over = reset.clone();
+        let (clock, timeout) = (
+            Arc::clone(&self.connection.context.clock),
+            self.write_timeout,
+        );
         let run = async move {
             let _open = open;
             tokio::select! { biased;
                 () = over.cancelled() => {}
-                _ = stream => {}
+                () = stream_timeout::apply(stream, &*clock, timeout) => {}
             }
         };
         let run = Box::pin(STREAM_RESET.scope(reset, run));

@@ -13,7 +13,7 @@ use axum::extract::ConnectInfo;
 use bytes::Bytes;
 use fanfare_host::{LogThrottle, Stream};
 use futures_util::future::FutureExt as _;
-use http::header::TRANSFER_ENCODING;
+use http::header::{CONTENT_TYPE, TRANSFER_ENCODING};
 use http::{HeaderMap, Request, Response, StatusCode, Version};
 use hyper::body::{Frame, Incoming, SizeHint};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -28,6 +28,7 @@ use crate::http2::{self, SharedStreams, StreamExecutor};
 use crate::limits::Limits;
 use crate::preface::detect_preface;
 use crate::service::HttpService;
+use crate::stream_timeout::TimedBody;
 
 /// Serves a connection until it closes. `buffered` holds the bytes that were already read from it.
 pub(crate) async fn serve(
@@ -60,7 +61,8 @@ pub(crate) async fn serve(
             respond(service.clone(), request, Arc::clone(&connection))
         }
     });
-    let builder = builder(&limits, StreamExecutor::new(&connection, shared.clone()));
+    let executor = StreamExecutor::new(&connection, shared.clone(), limits.write_timeout);
+    let builder = builder(&limits, executor);
     let http = builder
         .serve_connection_with_upgrades(TokioIo::new(stream.clone()), service)
         .into_owned();
@@ -148,10 +150,14 @@ async fn respond(
         }
         service.oneshot(request).right_future()
     };
-    let response = match &connection.drain {
+    let mut response = match &connection.drain {
         Some(body_drain) => drain::respond(body_drain, request, call).await?,
         None => call(request.map(Body::new)).await?,
     };
+    // The reader of a gRPC stream may pause for long, as a backup does while its storage is slow.
+    if !is_http1 && !is_grpc(response.headers()) {
+        response = response.map(TimedBody::wrap);
+    }
     let is_upgrade = response.status() == StatusCode::SWITCHING_PROTOCOLS;
     let reused = (is_http1 && !is_upgrade).then_some(connection);
     Ok(response.map(|body| ResponseBody { body, reused }))
@@ -191,6 +197,10 @@ impl Drop for ResponseBody {
             connection.context.clients.end_request();
         }
     }
+}
+
+fn is_grpc(headers: &HeaderMap) -> bool {
+    (headers.get(CONTENT_TYPE)).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
 /// Returns true for a transfer coding other than a single `chunked`. hyper removes only that one,

@@ -25,6 +25,7 @@ mod preface;
 mod service;
 mod shortcut;
 mod stream_reset;
+mod stream_timeout;
 mod takeover;
 #[cfg(test)]
 mod testing;

@@ -1,5 +1,5 @@
-//! Fails the writes of a socket whose peer has stopped reading, so that no response of any protocol
-//! waits forever. Sessions have their own, shorter timeout, which ends them with an error code.
+//! Fails the writes of a socket whose peer has stopped reading. `stream_timeout` does the same for
+//! an HTTP/2 stream. Sessions have their own, shorter timeout, which ends them with an error code.
 
 use std::io;
 use std::sync::Arc;

@@ -34,7 +34,7 @@ async fn resetting_a_stalled_stream_leaves_the_others_open() {
     });
     let (_clock, connection) = manual_connection();
     tracker.spawn(async move {
-        let builder = auto::Builder::new(StreamExecutor::new(&connection, None));
+        let builder = auto::Builder::new(StreamExecutor::new(&connection, None, None));
         let served = builder.serve_connection_with_upgrades(TokioIo::new(server), service);
         served.await.ok();
     });
