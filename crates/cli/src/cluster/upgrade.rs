@@ -1,7 +1,7 @@
 //! `fanfare cluster upgrade`: the last step of an upgrade, after which older binaries no longer
 //! start.
 
-use fanfare_client::{Survey, Upgraded};
+use fanfare_client::{NodeOverview, Survey, Upgraded};
 use fanfare_core::level::KNOWN;
 use fanfare_core::view::NodeState;
 use serde_json::json;
@@ -54,13 +54,15 @@ fn text(upgraded: Upgraded) -> String {
 /// Returns a line for the status, if a node supports a higher level than the cluster has.
 pub(super) fn unfinished_text(survey: &Survey) -> Option<String> {
     let level = level(survey)?;
-    let nodes = survey.overview.nodes.iter();
-    let supported =
-        (nodes.filter(|node| node.state != Some(NodeState::Gone))).map(|node| node.level);
+    let counts = |node: &&NodeOverview| match node.is_edge() {
+        true => node.alive,
+        false => node.state != Some(NodeState::Gone),
+    };
+    let supported = (survey.overview.nodes.iter().filter(counts)).map(|node| node.level);
     let (lowest, highest) = (supported.clone().min()?, supported.max()?);
-    let next_step = match lowest > level {
+    let next_step = match lowest == highest {
         true => "finish the upgrade with `fanfare cluster upgrade`, which rules out a rollback",
-        false => "it can be raised once every node runs the new release",
+        false => "finish the upgrade once every node runs the new release",
     };
     (highest > level)
         .then(|| format!("the cluster is at feature level {level} of {highest}: {next_step}\n"))
@@ -86,8 +88,9 @@ mod tests {
             unfinished_text(&survey).unwrap_or_default()
         };
         assert_eq!(text_for(12, [12, 12]), "");
-        assert!(text_for(12, [13, 12]).contains("level 12 of 13: it can be raised once every"));
-        assert!(text_for(12, [13, 13]).contains("level 12 of 13: finish the upgrade"));
+        assert!(text_for(12, [13, 12]).contains("level 12 of 13: finish the upgrade once every"));
+        assert!(text_for(11, [13, 12]).contains("level 11 of 13: finish the upgrade once every"));
+        assert!(text_for(12, [13, 13]).contains("level 12 of 13: finish the upgrade with"));
         assert_eq!(text_for(13, [13, 13]), "");
     }
 
