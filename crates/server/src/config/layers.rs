@@ -270,7 +270,10 @@ impl Layers {
             {
                 self.problems
                     .push(Problem::new(&key, entries::advice(list)));
-            } else if let Some(meant) = without_table(&key) {
+            } else if matches!(source, Source::File { .. })
+                && let Some(meant) =
+                    without_table(&key).filter(|meant| !sources.contains_key(*meant))
+            {
                 self.problems.push(Problem::misplaced(&key, meant));
             } else {
                 self.problems.push(Problem::unknown(&key, nearest(&key)));

@@ -55,8 +55,11 @@ impl Problem {
     }
 
     pub(super) fn misplaced(key: &str, meant: &str) -> Self {
-        let advice = "In a file, put that key before the first table";
-        let what = format!("unknown key, did you mean `{meant}`? {advice}");
+        let place = match meant.rsplit_once('.') {
+            Some((table, name)) => format!("Put `{name}` into the table `[{table}]`"),
+            None => "Put that key before the first table".to_owned(),
+        };
+        let what = format!("unknown key, did you mean `{meant}`? {place}");
         Self::new(key, what)
     }
 }

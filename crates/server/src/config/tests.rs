@@ -173,7 +173,13 @@ fn one_mistake_is_reported_as_one_problem() {
             "advertise",
             "votes_only = true\nadvertise",
             "peer.votes_only",
-            "did you mean `votes_only`? In a file, put that key before the first table",
+            "did you mean `votes_only`? Put that key before the first table",
+        ),
+        (
+            "advertise",
+            "edge.max_sessions = 5\nadvertise",
+            "peer.edge.max_sessions",
+            "Put `max_sessions` into the table `[edge]`",
         ),
         ("\"prod\"", "7", "cluster", "expected a string"),
         ("\"prod\"", "", "node.toml", "line 2: "),
@@ -184,6 +190,13 @@ fn one_mistake_is_reported_as_one_problem() {
         };
         assert!(found_key == key && what.contains(advice), "{found:?}");
     }
+}
+
+#[test]
+fn a_key_that_is_already_set_is_not_suggested() {
+    let found = problems(layers(&format!("{GOOD}\n[pusher]\ncluster = \"mt1\"")));
+    assert_eq!(found[0].0, "pusher.cluster");
+    assert!(!found[0].1.contains("`cluster`"), "{found:?}");
 }
 
 #[test]
