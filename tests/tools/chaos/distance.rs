@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use fanfare_tests::wire::http;
 
 use super::cluster::Cluster;
 use super::docker::run;
@@ -18,7 +19,7 @@ const ROUND_TRIP: Duration = Duration::from_millis(2);
 /// The time that tests/chaos/chaosfs.c adds to each sync.
 pub(super) const SYNC_MS: u64 = 3;
 const QUEUE: u16 = 1;
-/// Enough measurements that one of them is not slowed down by a busy CPU.
+/// Enough connections that one of them is not slowed down by a busy CPU.
 const PROBES: usize = 10;
 
 /// Delays all packets between nodes until this process exits, and returns the round trip that a
@@ -41,21 +42,21 @@ pub(super) async fn begin(cluster: &Cluster) -> Result<Duration> {
     Ok(shortest)
 }
 
-/// Returns the time of a sync in a node's container. The file is in memory, so this is the delay alone.
-pub(super) async fn sync_delay(cluster: &Cluster) -> Result<Duration> {
-    let dd = "dd if=/dev/zero of=/dev/shm/probe count=1 conv=fdatasync 2>&1";
-    let mut shortest = Duration::MAX;
-    for _ in 0..PROBES {
-        let report = cluster.nodes[0].inside(&["sh", "-c", dd]).await?;
-        let seconds = (report.split(", ").find_map(|part| part.strip_suffix(" s")))
-            .with_context(|| format!("dd reported no time: {report}"))?;
-        shortest = shortest.min(Duration::from_secs_f64(seconds.parse()?));
-    }
+/// Returns the mean time of the syncs of a node's log.
+pub(super) async fn sync_time(cluster: &Cluster) -> Result<Duration> {
+    let url = "http://127.0.0.1:9100/metrics";
+    let curl = ["curl", "-s", "--noproxy", "*", url];
+    let metrics = http::metrics(&cluster.nodes[0].inside(&curl).await?);
+    let part = |part| {
+        let value = metrics.get(&format!("fanfare_log_sync_seconds_{part}"));
+        value.context("no metric times the syncs")
+    };
+    let mean = Duration::try_from_secs_f64(part("sum")? / part("count")?)?;
     ensure!(
-        shortest >= Duration::from_millis(SYNC_MS),
-        "a sync takes only {shortest:?}"
+        mean >= Duration::from_millis(SYNC_MS),
+        "a sync takes only {mean:?}"
     );
-    Ok(shortest)
+    Ok(mean)
 }
 
 async fn time_to_connect(cluster: &Cluster) -> Result<Duration> {

@@ -126,9 +126,9 @@ async fn execute(
     screen.print_line("the nodes are up");
     if plan.distant {
         let round_trip = super::distance::begin(&cluster).await?;
-        let sync = super::distance::sync_delay(&cluster).await?;
+        let sync = super::distance::sync_time(&cluster).await?;
         screen.print_line(&format!(
-            "a round trip between nodes takes {round_trip:.1?}, and a sync is delayed by {sync:.1?}"
+            "a round trip between nodes takes {round_trip:.1?}, and a sync {sync:.1?}"
         ));
     }
     let nodes: Vec<_> = cluster.targets().map(|(.., node)| node.clone()).collect();
