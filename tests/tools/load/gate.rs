@@ -100,7 +100,7 @@ pub(super) async fn verify_no_presence(
     // Retry, because a leader change can break links at any time. A link that these requests
     // break would break on every attempt.
     let undisturbed = wait::until_every("no link to break", limit, CHECK_INTERVAL, || async {
-        let before = breaks(operator).await?;
+        let before = breaks(operator, new.len()).await?;
         for process in new {
             if let Err(wrong) = old.verify_same_on(&process.node).await {
                 return Ok(Err(wrong.context(process.name.clone())));
@@ -110,7 +110,7 @@ pub(super) async fn verify_no_presence(
             Refusals::of(&process.node).await?;
         }
         operator.until_stable().await?;
-        let after = breaks(operator).await?;
+        let after = breaks(operator, new.len()).await?;
         ensure!(before == after, "{before:?} became {after:?}");
         Ok(Ok(()))
     });
@@ -122,12 +122,17 @@ pub(super) async fn verify_no_presence(
     Ok(())
 }
 
-async fn breaks(operator: &Operator<'_>) -> Result<BTreeMap<String, f64>> {
+/// Returns the counters of all nodes, of which the first `new` have been upgraded.
+async fn breaks(operator: &Operator<'_>, new: usize) -> Result<BTreeMap<String, f64>> {
     let mut all = BTreeMap::new();
-    for process in &operator.cluster.nodes {
+    for (at, process) in operator.cluster.nodes.iter().enumerate() {
         for name in BREAKS {
-            let value = process.metric(name).await?;
-            all.insert(format!("{name} of {}", process.name), value);
+            match process.metric(name).await {
+                Ok(value) => drop(all.insert(format!("{name} of {}", process.name), value)),
+                // The oldest binary lacks one of these counters.
+                Err(_) if at >= new => {}
+                Err(why) => return Err(why),
+            }
         }
     }
     Ok(all)
