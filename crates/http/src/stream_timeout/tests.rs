@@ -1,3 +1,5 @@
+//! Tests which HTTP/2 responses the write timeout resets, with a client that has a small window.
+
 use fanfare_host::{Connector as _, TcpConnector};
 use futures_util::stream::{self, StreamExt as _};
 use http::header::CONTENT_TYPE;
