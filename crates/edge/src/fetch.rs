@@ -35,7 +35,7 @@ use crate::pattern::{AttachedPattern, PatternStart};
 pub use crate::relay::FetchedState;
 use crate::relay::reading::READY_TIMEOUT;
 use crate::session::attach::{
-    AttachRequest, Attached, TopicStart, attach_all, in_batches, resume_from,
+    AttachRequest, Attached, TopicStart, attach_all, in_batches, resume_from, resume_unless_refused,
 };
 use crate::session::delivery::{Delivery, SessionOutput as _, Taken};
 use crate::session::registry::Sessions;
@@ -303,12 +303,7 @@ async fn join(
 
 /// Asks the leader for the topic's head. A short fetch reads pages up to there, without a relay.
 async fn resume(sessions: &Sessions, request: AttachRequest) -> Result<Attached, Refusal> {
-    let outages = &sessions.state.outages;
-    if let Some(outage) = outages.of_topic(&request.topic) {
-        let admitted = outages.refuse_if_certain(&outage);
-        admitted.map_err(|why| why.topic(request.topic.clone()))?;
-    }
-    let resumed = resume_from(sessions.common(), &request).await?;
+    let resumed = resume_unless_refused(sessions.common(), &request).await?;
     Ok(Attached {
         topic: request.topic,
         source: Source::UpTo(resumed.head),

@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use fanfare_core::id::ShardId;
 use fanfare_core::name::TopicName;
-use fanfare_core::outage::{
-    Coverage, Interest, Outage, OutageDetector, ServedElsewhere, SilentShards,
-};
+use fanfare_core::outage::{Coverage, Interest, Outage, OutageDetector, SilentShards};
 use fanfare_core::receipt::Refusal;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -37,10 +35,8 @@ impl Outages {
 
     pub(crate) fn set_coverage(&self, mut coverage: Coverage) {
         // Nodes stay ready without a shard that waits for its files, and so do not report it as missed.
-        if let ServedElsewhere::Shards(served) = &mut coverage.elsewhere {
-            let view = self.deps.view.borrow();
-            served.retain(|shard| !view.is_unloaded(*shard));
-        }
+        let is_loaded = |shard: &ShardId| !self.deps.view.borrow().is_unloaded(*shard);
+        coverage.elsewhere.known_mut().retain(is_loaded);
         *self.coverage.lock() = Some(coverage);
     }
 
@@ -77,19 +73,37 @@ impl Outages {
         outage.stranded.contains(&shard).then_some(outage)
     }
 
-    /// Refuses a new subscription that the outage affects, if other nodes are known to serve it.
-    /// Otherwise the subscription waits for a leader, which paces a client that keeps coming back.
-    pub(crate) fn refuse_if_certain(&self, outage: &Outage) -> Result<(), Refusal> {
-        match outage.is_presumed {
-            true => Ok(()),
-            false => Err(outage.refusal(self.deps.rng.next_u64())),
+    /// Runs the start of a subscription to a topic, unless or until the topic's shard is refused.
+    pub(crate) async fn start_topic<T>(
+        &self,
+        topic: &TopicName,
+        start: impl Future<Output = Result<T, Refusal>> + Unpin,
+    ) -> Result<T, Refusal> {
+        let shard = || self.deps.view.borrow().shard_of(topic);
+        let refuses = |outage: &Outage| shard().is_some_and(|it| outage.refused.contains(&it));
+        tokio::select! {
+            biased;
+            refusal = self.until_refused(refuses) => Err(refusal.topic(topic.clone())),
+            started = start => started,
+        }
+    }
+
+    /// Waits for an outage for which `refuses` holds, and returns its refusal.
+    pub(crate) async fn until_refused(&self, refuses: impl Fn(&Outage) -> bool) -> Refusal {
+        let mut changes = self.current.subscribe();
+        loop {
+            if let Some(outage) = self.current().filter(|outage| refuses(outage)) {
+                return outage.refusal(self.deps.rng.next_u64());
+            }
+            // The channel stays open, because `self` holds its sender.
+            changes.changed().await.ok();
         }
     }
 
     /// Refuses a publish whose leader only other nodes reach. Libraries would repeat it at this node
     /// after `no_quorum` or an unknown outcome.
     pub(crate) fn check_publish(&self, topic: &TopicName) -> Result<(), Refusal> {
-        let Some(outage) = self.of_topic(topic) else {
+        let Some(outage) = self.of_topic(topic).filter(|outage| !outage.is_presumed) else {
             return Ok(());
         };
         let shard = self.deps.view.borrow().shard_of(topic);
@@ -98,8 +112,8 @@ impl Outages {
         if self.coverage.lock().as_ref().is_some_and(reaches) {
             return Ok(());
         }
-        let admitted = self.refuse_if_certain(&outage);
-        admitted.map_err(|why| why.as_publish().topic(topic.clone()))
+        let refusal = outage.refusal(self.deps.rng.next_u64());
+        Err(refusal.as_publish().topic(topic.clone()))
     }
 
     /// Waits until a long poll should go to another node, and returns its refusal.

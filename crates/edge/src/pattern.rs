@@ -280,9 +280,6 @@ impl PatternRelays {
         }
         let outages = &self.state.outages;
         let outage = outages.current().filter(|outage| outage.strands_patterns);
-        if let Some(outage) = &outage {
-            outages.refuse_if_certain(outage).map_err(about)?;
-        }
         let heads = async {
             lease.until_current().await;
             // During an outage the reports may come from a deposed leader, which cannot give a head.
@@ -297,7 +294,11 @@ impl PatternRelays {
             };
             Ok((heads, baselines))
         };
-        let heads = within(&*deps.clock, READY_TIMEOUT, heads).await;
+        let heads = tokio::select! {
+            biased;
+            refusal = outages.until_refused(|outage| outage.refuses_patterns) => Some(Err(refusal)),
+            heads = within(&*deps.clock, READY_TIMEOUT, heads) => heads,
+        };
         let timed_out = || Err(lease.relay.refusal.lock().clone().unwrap_or_else(not_ready));
         let (heads, baselines) = heads.unwrap_or_else(timed_out).map_err(about)?;
 

@@ -6,8 +6,10 @@
 //!   silent on the links that should deliver its messages.
 //! - A shard is *stranded* once it has failed for longer than an election or a handover takes, and
 //!   another node serves it. An [`Outage`] lasts while any shard is stranded.
-//! - An outage is *presumed* if this node hears no majority. The node cannot know what the others
-//!   serve, and assumes that they serve everything.
+//! - An outage is *presumed* if this node hears no majority. The node then assumes that the unheard
+//!   nodes serve everything.
+//! - A stranded shard is *refused* if its new subscribers are sent away at once. The others wait for a
+//!   leader, which paces a client that keeps coming back.
 //!
 //! # Invariants
 //!
@@ -16,6 +18,8 @@
 //! - A pause of this process counts as at most a second of failure.
 //! - If a presumed outage is in fact the whole cluster's, the clients come back. Each of their
 //!   sessions is then kept for longer than the previous one, up to 30 s.
+//! - A shard that is only presumed to be served is refused for a limited time, and only by a node that
+//!   still reaches some leader. Such a node stays ready, so clients try it in their search.
 //!
 //! # Example
 //!
@@ -49,8 +53,17 @@ pub struct Coverage {
 pub enum ServedElsewhere {
     /// These shards have a leader that another ready node reaches.
     Shards(BTreeSet<ShardId>),
-    /// This node hears too few nodes to know: no majority, or none that is ready.
-    Unknown,
+    /// These shards do, and this node hears too few nodes to know about the others: no majority, or
+    /// none that is ready.
+    AtLeast(BTreeSet<ShardId>),
+}
+
+impl ServedElsewhere {
+    /// Returns the shards that are known to be served.
+    pub fn known_mut(&mut self) -> &mut BTreeSet<ShardId> {
+        let (Self::Shards(known) | Self::AtLeast(known)) = self;
+        known
+    }
 }
 
 /// The shards that the edge follows, but whose leaders have sent nothing for [`SILENCE`].
@@ -106,6 +119,9 @@ impl OutageDetector {
     /// How long a shard may fail, in election timeouts. This applies if it is longer than
     /// `MIN_GRACE`.
     const GRACE_ELECTIONS: u32 = 14;
+    /// How long a shard is refused if it is only presumed to be served. With the delays of
+    /// [`Outage::refusal`], a client tries about five nodes in this time.
+    const SEARCH: Duration = Duration::from_secs(10);
     /// A longer interval between checks is a process pause, during which no leader could be heard.
     const PAUSE: Duration = Duration::from_secs(1);
 
@@ -135,20 +151,27 @@ impl OutageDetector {
             *since = holds.then(|| since.unwrap_or(time));
             since.is_some_and(|since| time - since >= span)
         };
+        let (known, is_presumed) = match &coverage.elsewhere {
+            ServedElsewhere::Shards(known) => (known, false),
+            ServedElsewhere::AtLeast(known) => (known, true),
+        };
+        let may_search = |since: Option<Duration>| {
+            !coverage.here.is_empty()
+                && since.is_some_and(|since| time - since < grace + Self::SEARCH)
+        };
         let mut outage = Outage {
             stranded: BTreeSet::new(),
+            refused: BTreeSet::new(),
             strands_patterns: false,
+            refuses_patterns: false,
             unserved: BTreeSet::new(),
-            is_presumed: coverage.elsewhere == ServedElsewhere::Unknown,
+            is_presumed,
             began: self.began.unwrap_or(now),
         };
         for shard in shards {
             let times = self.shards.entry(*shard).or_default();
             let leader = coverage.here.get(shard).copied();
-            let is_served = match &coverage.elsewhere {
-                ServedElsewhere::Shards(served) => served.contains(shard),
-                ServedElsewhere::Unknown => true,
-            };
+            let is_served = is_presumed || known.contains(shard);
             // After a long failure, the edge needs a moment to attach to the leader that has appeared.
             if std::mem::replace(&mut times.leader, leader) != leader && leader.is_some() {
                 times.settled_since = None;
@@ -157,14 +180,20 @@ impl OutageDetector {
             let fails = |silent: &BTreeSet<ShardId>| leader.is_none() || silent.contains(shard);
             if lasted(&mut times.topics_fail_since, fails(&silent.topics), grace) && is_settled {
                 outage.stranded.insert(*shard);
+                let is_refused = known.contains(shard) || may_search(times.topics_fail_since);
+                outage.refused.extend(is_refused.then_some(*shard));
             }
             let since = &mut times.patterns_fail_since;
-            outage.strands_patterns |= lasted(since, fails(&silent.patterns), grace) && is_settled;
+            if lasted(since, fails(&silent.patterns), grace) && is_settled {
+                outage.strands_patterns = true;
+                outage.refuses_patterns |= !is_presumed || may_search(*since);
+            }
             outage.unserved.extend((!is_served).then_some(*shard));
         }
         // A pattern needs every shard. If some shard is served nowhere, no other node would accept
         // the pattern either.
         outage.strands_patterns &= outage.unserved.is_empty();
+        outage.refuses_patterns &= outage.strands_patterns;
         let exists = outage.strands_patterns || !outage.stranded.is_empty();
         self.began = exists.then_some(outage.began);
         exists.then_some(outage)
@@ -175,7 +204,9 @@ impl OutageDetector {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outage {
     pub stranded: BTreeSet<ShardId>,
+    pub refused: BTreeSet<ShardId>,
     pub strands_patterns: bool,
+    pub refuses_patterns: bool,
     /// The shards that no other node serves.
     unserved: BTreeSet<ShardId>,
     /// True if this node hears no majority, so that the other nodes may be no better.

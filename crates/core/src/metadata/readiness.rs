@@ -294,11 +294,10 @@ impl ReadinessInput {
             true => heard < nodes,
             false => heard * 2 <= nodes && !self.reach.missed.iter().all(is_served),
         };
+        let served = (0..self.shards).map(ShardId).filter(is_served).collect();
         match is_unknown {
-            true => ServedElsewhere::Unknown,
-            false => {
-                ServedElsewhere::Shards((0..self.shards).map(ShardId).filter(is_served).collect())
-            }
+            true => ServedElsewhere::AtLeast(served),
+            false => ServedElsewhere::Shards(served),
         }
     }
 

@@ -3,6 +3,7 @@
 use fanfare_core::code::Code;
 use fanfare_core::gap::Since;
 use fanfare_core::id::Term;
+use fanfare_core::outage::ServedElsewhere;
 use fanfare_core::position::Position;
 use fanfare_core::testing::draft;
 use futures_util::future::join_all;
@@ -70,6 +71,21 @@ async fn the_subscribers_of_an_unreachable_leader_move_and_are_refused_until_it_
     fixture.sleep_secs(1).await;
     assert!(resume(&fixture, at).await.is_ok());
     drop((news, pattern, other));
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn subscriptions_that_wait_for_the_leader_are_refused_when_the_outage_begins() {
+    let fixture = Fixture::start().await;
+    let at = fixture.cluster.publish("news", "1");
+    fixture.cluster.elect(None);
+    fixture.cut_off(&["news"]);
+    fixture.sleep_secs(6).await;
+    let pattern = Subscriber::open(&fixture.edge, anyone(&fixture), "chat.>");
+    let (topic, pattern) = tokio::join!(resume(&fixture, at), pattern);
+    for refusal in [topic.err().unwrap(), pattern.err().unwrap()] {
+        assert!(refusal.detail.contains("other nodes reach"), "{refusal:?}");
+    }
     fixture.close().await;
 }
 
@@ -145,7 +161,7 @@ async fn without_a_majority_sessions_end_one_after_another_and_new_ones_wait() {
     fixture.cluster.mute(NODES[0]);
     fixture.edge.set_coverage(Coverage {
         here: [].into(),
-        elsewhere: ServedElsewhere::Unknown,
+        elsewhere: ServedElsewhere::AtLeast([].into()),
     });
     let ends = join_all(all.iter_mut().map(async |one| {
         assert_eq!(one.line_within(secs(9)).await.as_deref(), MOVED);

@@ -109,14 +109,9 @@ pub(crate) async fn attach(common: &Common, request: AttachRequest) -> Result<At
     let relay = common.relays.lease(&request.topic);
     // Check for an outage only after taking the lease. The lease makes the relay try to reach the
     // shard's leader, and the node learns from those attempts when the outage is over.
-    let outages = &common.state.outages;
-    if let Some(outage) = outages.of_topic(&request.topic) {
-        let admitted = outages.refuse_if_certain(&outage);
-        admitted.map_err(|why| why.topic(request.topic.clone()))?;
-    }
     let resumed = match known_start(common, &relay, &request) {
         Some(resumed) => resumed,
-        None => resume_from(common, &request).await?,
+        None => resume_unless_refused(common, &request).await?,
     };
     Ok(Attached {
         topic: request.topic,
@@ -167,6 +162,16 @@ pub(crate) async fn resume_from(
         // all other requests.
         StartAt::Time(time_ms) => Box::pin(reading.resume_at_time(resume, wait, time_ms)).await,
     }
+}
+
+/// Like [`resume_from`], but fails as soon as an outage refuses the topic's shard.
+pub(crate) async fn resume_unless_refused(
+    common: &Common,
+    request: &AttachRequest,
+) -> Result<Resumed, Refusal> {
+    let resuming = std::pin::pin!(resume_from(common, request));
+    let outages = &common.state.outages;
+    outages.start_topic(&request.topic, resuming).await
 }
 
 /// Attaches several topics, and fails at the first refusal.

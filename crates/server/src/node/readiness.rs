@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fanfare_cluster::ClusterHandle;
 use fanfare_core::id::{NodeId, ShardId};
-use fanfare_core::outage::{Coverage, ServedElsewhere};
+use fanfare_core::outage::Coverage;
 use fanfare_core::readiness::{Other, Reach, Readiness, ReadinessInput, Reason};
 use fanfare_core::replica_lag::Lags;
 use fanfare_core::view::View;
@@ -144,9 +144,7 @@ fn facts(shared: &Shared, handle: &ClusterHandle, edge: &Edge) -> ReadinessInput
     let led = view.shards.iter().zip(&shards);
     let led = led.filter_map(|(row, its)| Some((row.id, (its.term, its.leader?))));
     let mut elsewhere = input.served_elsewhere(input.others.len() + 1, nodes);
-    if let ServedElsewhere::Shards(served) = &mut elsewhere {
-        served.extend(led_there);
-    }
+    elsewhere.known_mut().extend(led_there);
     edge.set_coverage(Coverage {
         here: led.collect(),
         elsewhere,

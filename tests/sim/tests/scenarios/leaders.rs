@@ -39,6 +39,10 @@ fn isolate_leaders(world: &mut World, fault: fn(&mut World, usize, usize)) -> Re
         ensure!(world.leader(0, others[0])? != old, "no leader change");
         world.heal_all();
         world.pass(secs(4))?;
+        // The simulation never resends a dropped packet, so a connection stays dead until its ping times out.
+        world.until("the former leader to be ready", |world| {
+            world.places[old].is_ready()
+        })?;
     }
     Ok(())
 }

@@ -130,7 +130,7 @@ fn a_pause_of_the_process_does_not_count() {
 #[test]
 fn without_a_majority_each_returning_session_stays_longer() {
     let mut edge = Edge::without_leader_of_a();
-    edge.coverage.elsewhere = ServedElsewhere::Unknown;
+    edge.coverage.elsewhere = ServedElsewhere::AtLeast([].into());
     let began = edge.after(8).map(|_| edge.now).unwrap();
     let outage = edge.after(100).unwrap();
     assert!(!outage.affects(&reads(&[B])), "its leader still responds");
@@ -142,4 +142,28 @@ fn without_a_majority_each_returning_session_stays_longer() {
     }
     edge.coverage.elsewhere = ServedElsewhere::Shards([A, B].into());
     assert_eq!(edge.after(1).unwrap().moves_at(opened), opened + secs(4));
+}
+
+/// Returns the refused shards, and whether patterns are refused.
+fn refusals(outage: Option<Outage>) -> (Vec<ShardId>, bool) {
+    let outage = outage.unwrap();
+    (Vec::from_iter(outage.refused), outage.refuses_patterns)
+}
+
+#[test]
+fn a_shard_that_is_only_presumed_to_be_served_is_refused_while_clients_search() {
+    let mut edge = Edge::without_leader_of_a();
+    edge.coverage.elsewhere = ServedElsewhere::AtLeast([].into());
+    assert_eq!(refusals(edge.after(8)), (vec![A], true));
+    assert_eq!(refusals(edge.after(9)), (vec![A], true));
+    assert_eq!(refusals(edge.after(1)), (vec![], false));
+}
+
+#[test]
+fn a_node_that_reaches_no_leader_refuses_only_the_shards_that_it_knows_to_be_served() {
+    let mut edge = Edge::without_leader_of_a();
+    edge.coverage.here.clear();
+    edge.coverage.elsewhere = ServedElsewhere::AtLeast([B].into());
+    assert_eq!(refusals(edge.after(8)), (vec![B], false));
+    assert_eq!(refusals(edge.after(60)), (vec![B], false));
 }

@@ -243,8 +243,9 @@ fn a_shard_is_served_elsewhere_only_if_a_ready_node_says_so() {
         others: Vec::new(),
         ..facts(reach(0))
     };
-    assert_eq!(alone.served_elsewhere(1, 3), ServedElsewhere::Unknown);
-    assert_eq!(alone.served_elsewhere(2, 3), ServedElsewhere::Unknown);
+    let unknown = ServedElsewhere::AtLeast(BTreeSet::new());
+    assert_eq!(alone.served_elsewhere(1, 3), unknown);
+    assert_eq!(alone.served_elsewhere(2, 3), unknown);
     let nothing = ServedElsewhere::Shards(BTreeSet::new());
     assert_eq!(alone.served_elsewhere(1, 1), nothing);
     let two_of_five = |own, its| {
@@ -254,8 +255,12 @@ fn a_shard_is_served_elsewhere_only_if_a_ready_node_says_so() {
         };
         input.served_elsewhere(2, 5)
     };
-    assert_eq!(two_of_five(&[1], &[1]), ServedElsewhere::Unknown);
-    assert_ne!(two_of_five(&[1], &[2]), ServedElsewhere::Unknown);
+    let all_but = |missed| (0..16).filter(|it| *it != missed).map(ShardId).collect();
+    assert_eq!(
+        two_of_five(&[1], &[1]),
+        ServedElsewhere::AtLeast(all_but(1))
+    );
+    assert_eq!(two_of_five(&[1], &[2]), ServedElsewhere::Shards(all_but(2)));
 }
 
 /// Whichever leaders the nodes reach, deferring to each other always leaves one of them ready.

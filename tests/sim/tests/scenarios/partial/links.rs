@@ -6,12 +6,14 @@ use anyhow::{Result, ensure};
 use fanfare_sim::links::Block;
 use fanfare_sim::place::name;
 use fanfare_sim::plan::Plan;
-use fanfare_sim::probes::Probes;
+use fanfare_sim::probes::{Probes, Service};
 use fanfare_sim::story::story;
 use fanfare_sim::world::World;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
-use super::{Moves, Placement, await_return, ensure_served, plan, prepare, services, survey};
+use super::{
+    Moves, Placement, await_return, ensure_served, leaders, plan, prepare, services, survey,
+};
 use crate::{millis, pick, secs};
 
 /// The time after which topics must be served. The fault then lasts for `PROOF_TIME` more.
@@ -42,6 +44,23 @@ impl Fault {
     fn lets_call(&self, from: usize, to: usize) -> bool {
         let loses_responses = self.form == Block::Lost && self.directions.contains(&(to, from));
         !self.directions.contains(&(from, to)) && !loses_responses
+    }
+
+    /// Returns whether one of two nodes can call the other. Nobody calls an edge node, and those
+    /// are numbered from `nodes`.
+    fn leaves_contact(&self, a: usize, b: usize, nodes: usize) -> bool {
+        (b < nodes && self.lets_call(a, b)) || (a < nodes && self.lets_call(b, a))
+    }
+
+    /// Returns whether a node hears a majority with a ready node, to all of which the leader looks dead.
+    /// No node can tell that from a shard without a leader, whose subscribers must stay (N2).
+    fn hides(&self, world: &World, leader: usize, from: usize) -> bool {
+        let nodes = world.plan.nodes;
+        let heard = Vec::from_iter((0..nodes).filter(|it| self.leaves_contact(from, *it, nodes)));
+        self.form != Block::RefusedNew
+            && 2 * heard.len() > nodes
+            && (heard.iter()).any(|it| *it != from && world.places[*it].is_ready())
+            && !(heard.iter()).any(|it| self.leaves_contact(*it, leader, nodes))
     }
 
     fn install(&self, world: &mut World) {
@@ -77,6 +96,13 @@ fn survive(world: &mut World, placement: &Placement, fault: &Fault) -> Result<()
             expected.extend(services(world, shard, false));
         }
     }
+    let leaders = leaders(world);
+    expected.retain(|service| match *service {
+        Service::Subscriber { shard, home } => {
+            !leaders[shard].is_some_and(|leader| fault.hides(world, leader, home))
+        }
+        Service::SomeNode { .. } | Service::Node { .. } => true,
+    });
     ensure_served(world, &probes, &expected, (began, SERVED_WITHIN))?;
     ensure_reported(world, fault)?;
     world.heal_all();
@@ -95,7 +121,7 @@ fn ensure_reported(world: &mut World, fault: &Fault) -> Result<()> {
     let (nodes, all) = (world.plan.nodes, world.places.len());
     // Nobody calls an edge node.
     let calls = |from, to| to < nodes && fault.lets_call(from, to);
-    let have_contact = |a, b| calls(a, b) || calls(b, a);
+    let have_contact = |a, b| fault.leaves_contact(a, b, nodes);
     // A node that nobody hears looks dead, and its links are not listed.
     let is_knowable = |&(from, to): &(usize, usize)| {
         (0..nodes).any(|witness| have_contact(witness, from) && have_contact(witness, to))
