@@ -19,7 +19,7 @@
 //! - If a presumed outage is in fact the whole cluster's, the clients come back. Each of their
 //!   sessions is then kept for longer than the previous one, up to 30 s.
 //! - A shard that is only presumed to be served is refused for a limited time, and only by a node that
-//!   still reaches some leader. Such a node stays ready, so clients try it in their search.
+//!   still reaches some leader. The outage of a whole cluster therefore causes no such refusals.
 //!
 //! # Example
 //!
