@@ -8,8 +8,8 @@
 //!   another node serves it. An [`Outage`] lasts while any shard is stranded.
 //! - An outage is *presumed* if this node hears no majority. The node then assumes that the unheard
 //!   nodes serve everything.
-//! - A stranded shard is *refused* if its new subscribers are sent away at once. The others wait for a
-//!   leader, which paces a client that keeps coming back.
+//! - A stranded shard is *refused* if its new subscribers are sent away at once. Otherwise a new
+//!   subscriber waits for a leader, which paces a client that keeps coming back.
 //!
 //! # Invariants
 //!
@@ -53,8 +53,8 @@ pub struct Coverage {
 pub enum ServedElsewhere {
     /// These shards have a leader that another ready node reaches.
     Shards(BTreeSet<ShardId>),
-    /// These shards do, and this node hears too few nodes to know about the others: no majority, or
-    /// none that is ready.
+    /// Other nodes serve these shards. This node hears too few nodes to know about the remaining
+    /// shards: no majority, or no ready node.
     AtLeast(BTreeSet<ShardId>),
 }
 
