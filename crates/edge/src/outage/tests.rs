@@ -90,6 +90,44 @@ async fn subscriptions_that_wait_for_the_leader_are_refused_when_the_outage_begi
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_session_with_a_working_topic_moves_if_another_subscription_is_refused() {
+    let fixture = Fixture::start().await;
+    fixture.cut_off(&["news"]);
+    fixture.sleep_secs(9).await;
+    for refused in ["news", "chat.>"] {
+        let mut session =
+            Subscriber::open_interactive(&fixture.edge, anyone(&fixture), &other_topic()).await;
+        assert_eq!(session.line_within(secs(10)).await, None);
+        session.subscribe(refused);
+        assert_eq!(session.next_line().await, "error not_ready");
+        let line = session.line_within(secs(2)).await;
+        assert_eq!(line.as_deref(), MOVED, "{refused}");
+    }
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_stays_if_every_node_would_refuse_its_subscription() {
+    let fixture = Fixture::start().await;
+    let mut session =
+        Subscriber::open_interactive(&fixture.edge, anyone(&fixture), &other_topic()).await;
+    assert_eq!(session.line_within(secs(1)).await, None);
+    fixture.cluster.elect(None);
+    fixture.edge.set_coverage(Coverage {
+        here: [].into(),
+        elsewhere: ServedElsewhere::Shards([].into()),
+    });
+    for refused in ["news", "chat.>"] {
+        session.subscribe(refused);
+        let line = session.line_within(secs(6)).await;
+        assert_eq!(line.as_deref(), Some("error not_ready"), "{refused}");
+    }
+    assert_eq!(session.line_within(secs(12)).await, None);
+    drop(session);
+    fixture.close().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn subscribers_move_if_their_leader_is_reachable_but_delivers_nothing() {
     let fixture = Fixture::start().await;
     fixture.cut_off(&[]);

@@ -9,6 +9,7 @@ use fanfare_core::grant::{Grants, Rights};
 use fanfare_core::id::ShardId;
 use fanfare_core::millis;
 use fanfare_core::name::TopicName;
+use fanfare_core::outage::Interest;
 use fanfare_core::session::{IoTimes, Session};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -73,9 +74,11 @@ pub(crate) struct SessionStats {
 struct Labels {
     name: Option<Arc<str>>,
     joins: Box<[TopicName]>,
-    /// The shards that the client has needed for something other than a subscription, such as a
-    /// publish. The session ends if only other nodes can serve one of them.
+    /// The shards that the client has needed without a running subscription, such as for a publish
+    /// or a refused subscription. The session ends if only other nodes can serve one of them.
     other_shards: Box<[ShardId]>,
+    /// True if the client has been refused a pattern, which needs every shard.
+    needs_patterns: bool,
 }
 
 impl SessionStats {
@@ -200,8 +203,19 @@ impl SessionStats {
         self.labels.lock().joins = joins;
     }
 
-    pub(super) fn other_shards(&self) -> Vec<ShardId> {
-        self.labels.lock().other_shards.to_vec()
+    /// Returns what the client needs apart from its running subscriptions and its joins.
+    pub(super) fn other_interest(&self) -> Interest {
+        let labels = self.labels.lock();
+        Interest {
+            shards: labels.other_shards.to_vec(),
+            has_patterns: labels.needs_patterns,
+            is_one_request: !self.interactive,
+        }
+    }
+
+    /// Like [`depend_on`](Self::depend_on), for a client that needs a pattern.
+    pub(super) fn depend_on_patterns(&self) {
+        self.labels.lock().needs_patterns = true;
     }
 
     /// Records that the session needs the topic's shard. If only other nodes can serve that shard,

@@ -8,13 +8,14 @@ use std::task::Poll;
 use std::time::Duration;
 
 use fanfare_core::gap::{Gap, GapReason};
-use fanfare_core::name::TopicPattern;
+use fanfare_core::name::{TopicName, TopicPattern};
 use fanfare_core::receipt::Refusal;
 use fanfare_core::seek::StartAt;
+use tokio::sync::Semaphore;
 
 use crate::auth::Principal;
 use crate::session::{
-    Event, Flush, Mode, Precedence, Session, SubscribeRequest, Target, TopicStart, Wire,
+    Command, Event, Flush, Mode, Precedence, Session, SubscribeRequest, Target, TopicStart, Wire,
 };
 use crate::{Edge, EdgeRun};
 
@@ -34,36 +35,40 @@ impl Subscriber {
         topic: &str,
         from: Option<StartAt>,
     ) -> Result<Self, Refusal> {
-        let (topics, patterns) = match topic.parse() {
-            Ok(topic) => (
-                vec![TopicStart {
-                    topic,
-                    from,
-                    min_position: None,
-                }],
-                Vec::new(),
-            ),
-            Err(_) => (Vec::new(), vec![topic.parse().unwrap()]),
-        };
-        let request = SubscribeRequest {
-            transport: "test",
-            mode: Mode::Stream {
-                joins: Ok(Vec::new()),
-            },
-            topics,
-            patterns,
-            cursor: None,
-            precedence: Precedence::Cursor,
-            cursors: false,
-            heartbeat: Duration::from_secs(15),
-            name: None,
-        };
+        let joins = Ok(Vec::new());
+        let request = request(Mode::Stream { joins }, topic, from);
         let session = edge.subscribe(principal, request, Recorder::default());
         session.await.map(Self)
     }
 
-    /// Returns the next message as `POSITION PAYLOAD`, or else `gap` or `disconnect CODE`. Panics
-    /// if it takes a timer to produce it.
+    /// Like [`open`](Self::open), for a client that can also [`subscribe`](Self::subscribe).
+    pub async fn open_interactive(edge: &Edge, principal: Principal, topic: &str) -> Self {
+        let mode = Mode::Interactive(edge.admit(&principal.client, None).unwrap());
+        let request = request(mode, topic, None);
+        let session = edge.subscribe(principal, request, Recorder::default());
+        Self(session.await.unwrap())
+    }
+
+    /// Sends the command that subscribes to another topic or pattern.
+    pub fn subscribe(&self, topic: &str) {
+        let (id, cursor) = (1, None);
+        let command = match topic.parse() {
+            Ok(topic) => {
+                let start = start(topic, None);
+                Command::Subscribe { id, start, cursor }
+            }
+            Err(_) => Command::SubscribePattern {
+                id,
+                pattern: topic.parse().unwrap(),
+                cursor,
+            },
+        };
+        let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
+        assert!(self.0.submit(Ok(command), permit));
+    }
+
+    /// Returns the next message as `POSITION PAYLOAD`, or else `gap`, `error CODE` or
+    /// `disconnect CODE`. Panics if it takes a timer to produce it.
     pub async fn next_line(&mut self) -> String {
         let line = self.line_within(Duration::from_secs(1)).await;
         line.expect("a line arrives promptly")
@@ -77,6 +82,32 @@ impl Subscriber {
             line.map_or(Poll::Pending, Poll::Ready)
         });
         tokio::time::timeout(time, next).await.ok()
+    }
+}
+
+fn request(mode: Mode, topic: &str, from: Option<StartAt>) -> SubscribeRequest {
+    let (topics, patterns) = match topic.parse() {
+        Ok(topic) => (vec![start(topic, from)], Vec::new()),
+        Err(_) => (Vec::new(), vec![topic.parse().unwrap()]),
+    };
+    SubscribeRequest {
+        transport: "test",
+        mode,
+        topics,
+        patterns,
+        cursor: None,
+        precedence: Precedence::Cursor,
+        cursors: false,
+        heartbeat: Duration::from_secs(15),
+        name: None,
+    }
+}
+
+fn start(topic: TopicName, from: Option<StartAt>) -> TopicStart {
+    TopicStart {
+        topic,
+        from,
+        min_position: None,
     }
 }
 
@@ -105,6 +136,8 @@ impl Wire for Recorder {
     fn send(&mut self, event: Event) {
         if let Event::Disconnect { why, .. } = event {
             self.0.push_back(format!("disconnect {}", why.code));
+        } else if let Event::Error { refusal, .. } = event {
+            self.0.push_back(format!("error {}", refusal.code));
         }
     }
 

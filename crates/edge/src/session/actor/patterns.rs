@@ -89,6 +89,10 @@ impl State {
             }
             Err(refusal) if id.is_none() => self.end(refusal),
             Err(refusal) => {
+                // As with a refused topic, the client may retry on the same connection.
+                if refusal.code == Code::NotReady {
+                    self.stats.depend_on_patterns();
+                }
                 self.control.remove_pattern(pattern);
                 self.output.end_pattern(pattern, refusal.is_retryable());
                 self.refuse(id, refusal);

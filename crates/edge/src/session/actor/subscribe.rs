@@ -166,6 +166,11 @@ impl State {
                 self.control.on_detached(topic);
                 match id {
                     Some(_) => {
+                        // A client with other working topics retries on the same connection, which
+                        // cannot succeed while only other nodes can serve the topic's shard.
+                        if refusal.code == Code::NotReady {
+                            self.stats.depend_on(&self.common.state.directory, topic);
+                        }
                         self.end_topic(topic, &refusal);
                         self.refuse(id, refusal);
                     }

@@ -60,15 +60,11 @@ impl Sessions {
     /// of its joined topics. If this node cannot reach such a shard, the shard's leader removes the
     /// session from the list.
     fn interest(&self, row: &Row) -> Interest {
-        let mut interest = Interest {
-            shards: row.stats.other_shards(),
-            has_patterns: false,
-            is_one_request: !row.stats.interactive,
-        };
+        let mut interest = row.stats.other_interest();
         let mut topics = Vec::from_iter(row.stats.joins().iter().filter_map(|it| it.members()));
         if let Some(status) = row.output.status(None, usize::MAX) {
             topics.extend(status.topics.into_iter().map(|one| one.topic));
-            interest.has_patterns = !status.patterns.is_empty();
+            interest.has_patterns |= !status.patterns.is_empty();
         }
         let view = self.state.deps.view.borrow();
         let shards = topics.iter().filter_map(|topic| view.shard_of(topic));
