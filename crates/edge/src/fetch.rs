@@ -75,6 +75,8 @@ pub struct FetchRequest<'a> {
     pub stay: Duration,
     /// Checks `joins` without joining.
     pub dry_run: bool,
+    /// True if the client may follow other topics at this node, and so stays after one is refused.
+    pub is_poll: bool,
 }
 
 impl FetchRequest<'_> {
@@ -191,7 +193,11 @@ pub(crate) async fn fetch(
     if let (Some(tracer), Err(why)) = (&tracer, &result) {
         tracer.refused(why.topic.as_ref(), why);
     }
-    result
+    let state = &sessions.state;
+    result.map_err(|why| match request.is_poll {
+        true => state.outages.refuse_whole(why, || request.interest(state)),
+        false => why,
+    })
 }
 
 async fn authorize_and_read(

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fanfare_core::code::Code;
 use fanfare_core::id::ShardId;
 use fanfare_core::name::TopicName;
 use fanfare_core::outage::{Coverage, Interest, Outage, OutageDetector, SilentShards};
@@ -114,6 +115,19 @@ impl Outages {
         }
         let refusal = outage.refusal(self.deps.rng.next_u64());
         Err(refusal.as_publish().topic(topic.clone()))
+    }
+
+    /// Removes the topic from the refusal of a poll that another node would serve. A library would
+    /// otherwise poll its other topics here, and retry that topic here too.
+    pub(crate) fn refuse_whole(
+        &self,
+        mut why: Refusal,
+        interest: impl Fn() -> Interest,
+    ) -> Refusal {
+        if why.code == Code::NotReady && self.current().is_some_and(|it| it.affects(&interest())) {
+            why.topic = None;
+        }
+        why
     }
 
     /// Waits until a long poll should go to another node, and returns its refusal.

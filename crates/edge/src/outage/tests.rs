@@ -1,6 +1,5 @@
 //! Subscribers are served by a new leader, or sent to another node.
 
-use fanfare_core::code::Code;
 use fanfare_core::gap::Since;
 use fanfare_core::id::Term;
 use fanfare_core::outage::ServedElsewhere;

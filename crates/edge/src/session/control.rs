@@ -113,6 +113,12 @@ impl<W: Wire> Control<W> {
         }
     }
 
+    /// Records that a request has failed which the adapter made for this client. If only other nodes
+    /// can serve the request's topic, the session then ends, so that the client reconnects elsewhere.
+    pub fn depend_on_failed(&self, edge: &Edge, why: &Refusal) {
+        self.handle.stats.depend_on_failed(edge.directory(), why);
+    }
+
     /// Starts delivering a prepared topic. If the subscription is accepted, `reply` is called
     /// first, so that the adapter can queue its response ahead of the first message.
     pub fn begin(&self, prepared: Prepared, reply: impl FnOnce(&mut W)) -> Result<(), Refusal> {

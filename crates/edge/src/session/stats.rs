@@ -5,11 +5,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use fanfare_core::admission::{Flow, TenantId};
+use fanfare_core::code::Code;
 use fanfare_core::grant::{Grants, Rights};
 use fanfare_core::id::ShardId;
 use fanfare_core::millis;
 use fanfare_core::name::TopicName;
 use fanfare_core::outage::Interest;
+use fanfare_core::receipt::Refusal;
 use fanfare_core::session::{IoTimes, Session};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -213,11 +215,6 @@ impl SessionStats {
         }
     }
 
-    /// Like [`depend_on`](Self::depend_on), for a client that needs a pattern.
-    pub(super) fn depend_on_patterns(&self) {
-        self.labels.lock().needs_patterns = true;
-    }
-
     /// Records that the session needs the topic's shard. If only other nodes can serve that shard,
     /// now or later, the registry ends the session so that the client reconnects elsewhere.
     pub(super) fn depend_on(&self, directory: &Directory, topic: &TopicName) {
@@ -227,6 +224,23 @@ impl SessionStats {
         let shards = &mut self.labels.lock().other_shards;
         if !shards.contains(&shard) {
             *shards = shards.iter().copied().chain([shard]).collect();
+        }
+    }
+
+    /// Like [`depend_on`](Self::depend_on), for a client that needs a pattern.
+    pub(super) fn depend_on_patterns(&self) {
+        self.labels.lock().needs_patterns = true;
+    }
+
+    /// Records that the session needs the topic of a request that has failed for lack of a leader.
+    /// Clients retry such a request on the same connection, which cannot succeed while only other
+    /// nodes can serve the topic's shard.
+    pub(super) fn depend_on_failed(&self, directory: &Directory, why: &Refusal) {
+        let codes = [Code::NoQuorum, Code::NotReady, Code::OutcomeUnknown];
+        if codes.contains(&why.code)
+            && let Some(topic) = &why.topic
+        {
+            self.depend_on(directory, topic);
         }
     }
 

@@ -298,6 +298,7 @@ fn respond(link: &Link<'_>, id: u32, result: Result<Body, Failure>) {
             if !failure.is_recorded {
                 link.control()
                     .refused(failure.why.topic.as_ref(), &failure.why);
+                link.control().depend_on_failed(link.edge(), &failure.why);
             }
             Body::Error(failure.into())
         }

@@ -262,3 +262,21 @@ async fn a_node_that_cannot_serve_a_channel_makes_its_clients_reconnect() {
     drop(client);
     fixture.close().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_client_reconnects_if_only_other_nodes_can_read_the_history_or_the_members() {
+    for (method, topic) in [("history", "news"), ("presence", "$members.news")] {
+        let fixture = start().await;
+        let mut client = Client::connect(&fixture, json!({})).await;
+        fixture.cut_off(&[topic]);
+        fixture.sleep_secs(9).await;
+        let mut last = client.call(method, json!({"channel": "news"})).await;
+        // The connection may close before the read has failed.
+        if last.get("error").is_some() {
+            last = client.next().await;
+        }
+        assert_eq!(last, 3004, "{method}");
+        drop(client);
+        fixture.close().await;
+    }
+}

@@ -63,3 +63,18 @@ async fn long_polls_that_share_a_wait_are_all_refused() {
     }
     fixture.close().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_poll_that_another_node_would_serve_is_refused_as_a_whole() {
+    let fixture = Fixture::start().await;
+    fixture.allow_waiting(11);
+    fixture.cut_off(&["news"]);
+    fixture.sleep_secs(9).await;
+    for wait in [0, 50] {
+        let response = get(&fixture, &format!("/v1/poll?topic=news&wait={wait}")).await;
+        let problem = response.json();
+        assert_eq!(problem["code"], "not_ready", "{problem}");
+        assert_eq!(problem.get("topic"), None, "{problem}");
+    }
+    fixture.close().await;
+}

@@ -83,6 +83,7 @@ fn fetch_request(query: &ReadQuery) -> FetchRequest<'_> {
         wait: query.wait,
         joins: &query.joins.joins,
         stay: query.joins.stay,
+        is_poll: true,
         ..FetchRequest::default()
     }
 }

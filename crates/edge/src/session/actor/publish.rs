@@ -115,16 +115,8 @@ impl State {
         match result {
             Ok(receipt) => self.respond(Some(id), Event::Published { id, receipt }),
             Err(refusal) => {
-                // Client libraries retry these errors on the same connection, which cannot succeed
-                // while only other nodes can serve the topic's shard. Record that the session needs
-                // the shard, so that such an outage ends the session and the client reconnects
-                // elsewhere.
-                let codes = [Code::NoQuorum, Code::NotReady, Code::OutcomeUnknown];
-                if codes.contains(&refusal.code)
-                    && let Some(topic) = &refusal.topic
-                {
-                    self.stats.depend_on(&self.common.state.directory, topic);
-                }
+                self.stats
+                    .depend_on_failed(&self.common.state.directory, &refusal);
                 self.refuse(Some(id), refusal);
             }
         }

@@ -75,6 +75,7 @@ impl Connection {
         if !subscription.is_some_and(|one| one.role.may_list) {
             principal.rights.check(Act::Presence, &topic)?;
         }
+        link.control().depend_on_members(link.edge(), &topic);
         let (cluster, format) = (link.gateway().cluster().clone(), self.format);
         self.spawn_read(link, id, async move {
             let room = Room::new(&cluster.members(&topic).await?, own.as_ref());

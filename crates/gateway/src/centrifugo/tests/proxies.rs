@@ -389,3 +389,16 @@ async fn a_redirect_is_followed_only_within_the_server_and_each_call_is_counted(
     drop(client);
     fixture.close().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_client_reconnects_if_only_other_nodes_can_store_what_the_proxy_allows() {
+    let (fixture, _) = start(json!({})).await;
+    let mut client = Client::connect(&fixture, json!({"sub": "anna"})).await;
+    fixture.cut_off(&["chat.a"]);
+    fixture.sleep_secs(9).await;
+    let reply = client.call("publish", granting(&json!({}))).await;
+    assert_eq!(reply["error"]["temporary"], true);
+    assert_eq!(client.next().await, 3004);
+    drop(client);
+    fixture.close().await;
+}
