@@ -44,6 +44,9 @@ export async function startCluster({ env, toml } = {}) {
   const { nodes, init, addEdge, stop } = await startNodes({ env: { FANFARE_SHUTDOWN__GRACE: "1s", ...env }, toml });
   after(stop);
   await init();
+  // The balancer would make these transfers half a minute later, in the middle of the tests. On a busy machine, a publish
+  // without an idempotency key can then end with an unknown outcome.
+  for (const shard of range(0, 2)) await cli(nodes, ["cluster", "transfer", `${shard}`, nodes[shard].name]);
   // A command that asks every node, such as `fanfare sessions`, fails while another test's edge node is joining.
   const inTurn = oneAtATime();
   return {
