@@ -5,6 +5,7 @@ package main
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -89,9 +90,7 @@ func translate(ops []operation) (porcupine.Model, []porcupine.Operation) {
 		if epoch == 0 && op.Position.offset > 0 {
 			epoch = op.Position.epoch
 		}
-		if op.Return > end {
-			end = op.Return
-		}
+		end = max(end, op.Return)
 	}
 	var all []porcupine.Operation
 	for _, op := range append(expiries(ops), ops...) {
@@ -126,9 +125,9 @@ func draw(ops []operation, timeout time.Duration, dir string) string {
 
 // withoutAnAck returns a copy that lacks the last acked write, or nil if there is none.
 func withoutAnAck(ops []operation) []operation {
-	for i := len(ops) - 1; i >= 0; i-- {
-		if ops[i].acked() {
-			return append(ops[:i:i], ops[i+1:]...)
+	for i, op := range slices.Backward(ops) {
+		if op.acked() {
+			return slices.Concat(ops[:i], ops[i+1:])
 		}
 	}
 	return nil
@@ -162,9 +161,7 @@ func count(history []operation) counts {
 	c := counts{outcomes: map[outcome]int{}, tried: map[kind]int{}, succeeded: map[kind]int{}}
 	var lastAck time.Duration
 	for _, op := range history {
-		if op.Return-lastAck > c.silence {
-			c.silence = op.Return - lastAck
-		}
+		c.silence = max(c.silence, op.Return-lastAck)
 		if op.acked() {
 			lastAck = op.Return
 		}

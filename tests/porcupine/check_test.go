@@ -50,7 +50,7 @@ func story(topic string) []operation {
 
 // stories returns enough of them for a verdict.
 func stories() (history []operation) {
-	for i := 0; i < 30; i++ {
+	for i := range 30 {
 		history = append(history, story(fmt.Sprint("t", i))...)
 	}
 	return history
@@ -150,7 +150,7 @@ func TestTooLittleEvidenceIsNoPass(t *testing.T) {
 
 func TestAStalledRecordingIsNoPass(t *testing.T) {
 	h := stories()
-	for i := 0; i < 30; i++ {
+	for i := range 30 {
 		h = append(h, story(fmt.Sprint("more", i))...)
 	}
 	h[len(h)-1].Return = 4 * time.Minute
@@ -162,7 +162,7 @@ func TestAStalledRecordingIsNoPass(t *testing.T) {
 func TestATimeoutIsNoPass(t *testing.T) {
 	// To reject this head, the search would have to try every order of the open writes.
 	h := []operation{{Kind: readHead, Outcome: done, Position: at(99), Call: 1, Return: 2}}
-	for i := 0; i < 30; i++ {
+	for i := range 30 {
 		h = append(h, operation{Kind: publish, Data: fmt.Sprint(i), Outcome: open})
 	}
 	for _, timeout := range []time.Duration{0, 20 * time.Millisecond} {

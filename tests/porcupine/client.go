@@ -117,8 +117,8 @@ func (c *client) write(ctx context.Context, op *operation) outcome {
 }
 
 func neverConnected(err error) bool {
-	var failure *net.OpError
-	return errors.As(err, &failure) && failure.Op == "dial"
+	failure, found := errors.AsType[*net.OpError](err)
+	return found && failure.Op == "dial"
 }
 
 func (c *client) read(ctx context.Context, op *operation) error {

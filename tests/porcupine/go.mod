@@ -1,6 +1,5 @@
 module fanfare/tests/porcupine
 
-// The version of Debian 12, which `.ci/chaos --docker` installs.
-go 1.19
+go 1.27
 
 require github.com/anishathalye/porcupine v1.3.1

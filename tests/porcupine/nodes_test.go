@@ -7,10 +7,12 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"math/rand"
+	"maps"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -95,9 +97,9 @@ func startCluster(t *testing.T, size int) *cluster {
 	t.Parallel()
 	c := &cluster{t: t, dir: t.TempDir(), processes: map[int]*exec.Cmd{}}
 	t.Cleanup(c.killAll)
-	subnet := 256 + rand.New(rand.NewSource(time.Now().UnixNano())).Intn(254*256)
+	subnet := 256 + rand.IntN(254*256)
 	var urls []string
-	for n := 0; n < size; n++ {
+	for n := range size {
 		c.hosts = append(c.hosts, fmt.Sprintf("127.%d.%d.%d", subnet/256, subnet%256, n+1))
 		urls = append(urls, "http://"+c.hosts[n]+edgePort)
 	}
@@ -185,11 +187,7 @@ func (c *cluster) leader() (n int) {
 // succeed tries operations of this kind at the running nodes until one is done.
 func (c *cluster) succeed(k kind) {
 	c.t.Helper()
-	var running []int
-	for n := range c.processes {
-		running = append(running, n)
-	}
-	c.succeedAt(running, k)
+	c.succeedAt(slices.Collect(maps.Keys(c.processes)), k)
 }
 
 func (c *cluster) succeedAt(nodes []int, k kind) {
@@ -210,7 +208,7 @@ func (c *cluster) succeedAt(nodes []int, k kind) {
 
 // history adds enough reads for a verdict, and ends the recording.
 func (c *cluster) history() []operation {
-	for i := 0; i < minCompleted; i++ {
+	for range minCompleted {
 		c.succeed(readHead)
 	}
 	c.must(c.recorder.finish())

@@ -7,7 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"math/rand"
+	"math/rand/v2"
 	"sync"
 	"time"
 )
@@ -56,21 +56,19 @@ func (r *recorder) run(ctx context.Context, tick time.Duration, values bool) {
 		kinds = append(kinds, setIf, readState)
 	}
 	var running sync.WaitGroup
-	for id := 0; id < clients; id++ {
-		running.Add(1)
-		go func(id int) {
-			defer running.Done()
+	for id := range clients {
+		running.Go(func() {
 			for sleep(ctx, tick-time.Since(r.start)%tick) {
-				r.act(ctx, id, int(time.Since(r.start)/tick)%activeTopics, kinds[rand.Intn(len(kinds))])
+				r.act(ctx, id, int(time.Since(r.start)/tick)%activeTopics, kinds[rand.IntN(len(kinds))])
 			}
-		}(id)
+		})
 	}
 	running.Wait()
 }
 
 // act performs one operation on an active topic.
 func (r *recorder) act(ctx context.Context, id, slot int, k kind) outcome {
-	return r.actOn(ctx, id, slot, k, []string{"a", "b", lockName, lockName}[rand.Intn(4)])
+	return r.actOn(ctx, id, slot, k, []string{"a", "b", lockName, lockName}[rand.IntN(4)])
 }
 
 // actOn is like act, with the name that a set changes.
