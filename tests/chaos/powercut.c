@@ -5,6 +5,7 @@
  *
  * Run: powercut MOUNTPOINT…
  */
+#define _GNU_SOURCE
 #include <fcntl.h>
 #include <stdint.h>
 #include <stdio.h>

@@ -1,4 +1,5 @@
 // Preloaded into a node, this makes each sync take 300 ms while the file that SLOW_WHILE names exists.
+#define _GNU_SOURCE
 #include <stdlib.h>
 #include <sys/syscall.h>
 #include <unistd.h>

@@ -18,7 +18,6 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <sched.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -259,7 +258,7 @@ static void handle(int fd, uint32_t events)
     }
 }
 
-static _Noreturn void serve(char **arguments)
+[[noreturn]] static void serve(char **arguments)
 {
     static struct epoll_event events[MAX_FDS];
 
@@ -314,7 +313,7 @@ static int intercept_syncs(void)
     return fd;
 }
 
-static _Noreturn void run(const char *inbox, char **command)
+[[noreturn]] static void run(const char *inbox, char **command)
 {
     struct sockaddr_un address = { .sun_family = AF_UNIX };
     union envelope envelope = { .header = { .cmsg_len = CMSG_LEN(sizeof(int)), .cmsg_level = SOL_SOCKET,
