@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from subprocess import CompletedProcess
 from time import monotonic as now
-from typing import Generic, TypeVar, cast
+from typing import cast
 
 from launcher.nodes import Node, plan_nodes
 from launcher.process import AS_DEPENDANT, environment
@@ -24,7 +24,6 @@ from .credentials import ADMIN, SECRET, RsaKey, write_certificate
 from .verdict import Failed
 from .wire import Address, ask, batch, get
 
-R = TypeVar("R")
 SHARDS = 16
 BATCH_LINES = 1000  # A batch has at most so many.
 
@@ -189,7 +188,7 @@ class Cluster:
                 busy += sum(map(int, ticks[:3] + ticks[5:8]))
         return own / os.sysconf("SC_CLK_TCK"), busy / os.sysconf("SC_CLK_TCK")
 
-    async def prepare(self, load: worker.Load[R]) -> "Clients[R]":
+    async def prepare[R](self, load: worker.Load[R]) -> Clients[R]:
         process = await asyncio.create_subprocess_exec(*AS_DEPENDANT, sys.executable, "-B", "-m", worker.__name__,
                                                        stdin=PIPE, stdout=PIPE, start_new_session=True)
         self.stack.push_async_callback(kill, process)
@@ -197,12 +196,12 @@ class Cluster:
         await clients.exchange(worker.encode(load))
         return clients
 
-    async def run(self, load: worker.Load[R]) -> "Run[R]":
+    async def run[R](self, load: worker.Load[R]) -> Run[R]:
         return await (await self.prepare(load)).run()
 
 
 @dataclass
-class Run(Generic[R]):
+class Run[R]:
     result: R
     began: float
     ended: float
@@ -216,7 +215,7 @@ class Run(Generic[R]):
 
 
 @dataclass
-class Clients(Generic[R]):
+class Clients[R]:
     """The process of a load that is ready to start."""
 
     cluster: Cluster

@@ -5,7 +5,7 @@ import hmac
 import ipaddress
 import json
 import time
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from cryptography import x509
@@ -23,7 +23,7 @@ LIFETIME = timedelta(hours=1)  # This outlasts a run of all scenarios.
 
 def write_certificate(certificate: Path, private: Path) -> None:
     key = ec.generate_private_key(ec.SECP256R1())
-    name, today = x509.Name.from_rfc4514_string("CN=overload"), datetime.now(timezone.utc)
+    name, today = x509.Name.from_rfc4514_string("CN=overload"), datetime.now(UTC)
     hosts = x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address(HOST))])
     builder = x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number())
     builder = builder.not_valid_before(today - LIFETIME).not_valid_after(today + LIFETIME)

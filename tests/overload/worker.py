@@ -7,16 +7,15 @@ import pickle
 import sys
 from collections.abc import Callable
 from time import monotonic as now
-from typing import Protocol, TypeVar, cast
+from typing import Protocol, cast
 
-R_co = TypeVar("R_co", covariant=True)
 READY = b"ready\n"
 # A load calls this once it is prepared. It blocks until the scenario starts the load, and returns the time.
 Start = Callable[[], float]
 
 
-class Load(Protocol[R_co]):
-    async def run(self, start: Start) -> R_co: ...
+class Load[R](Protocol):
+    async def run(self, start: Start) -> R: ...
 
 
 def encode(value: object) -> bytes:

@@ -63,7 +63,8 @@ class Difference:
 
     def outcomes(self, centrifugo: str, fanfare: str) -> bool:
         """Returns true if the outcomes differ, and match these regular expressions."""
-        return self.member == "outcome" and all(map(fullmatch, (centrifugo, fanfare), (self.centrifugo, self.fanfare)))
+        patterns, outcomes = (centrifugo, fanfare), (self.centrifugo, self.fanfare)
+        return self.member == "outcome" and all(map(fullmatch, patterns, outcomes, strict=True))
 
     def after(self, *labels: str) -> bool:
         return not self.step.labels.isdisjoint(labels)

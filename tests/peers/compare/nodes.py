@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 from contextlib import ExitStack, closing
 from functools import partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from launcher.nodes import plan_nodes
 from launcher.ports import reserve_ports
@@ -18,7 +18,6 @@ from .relay import Relay, start_relay
 NAMES = ("n0", "n1", "n2")
 ELECTION_TIMEOUT = 60  # seconds
 DIVIDED_TOPICS = 1000  # A load on several streams has at most this many topics.
-T = TypeVar("T")
 
 
 class Node(NamedTuple):
@@ -36,7 +35,7 @@ class Cluster(NamedTuple):
     relay: Relay | None = None
 
 
-def wait_for(what: str, attempt: Callable[[], T | None]) -> T:
+def wait_for[T](what: str, attempt: Callable[[], T | None]) -> T:
     deadline = time.monotonic() + ELECTION_TIMEOUT
     while (result := attempt()) is None:
         if time.monotonic() > deadline:
