@@ -59,7 +59,7 @@ async def features(url, api_url, api_key, secret):
 
     # PyJWT warns of the short secret.
     warnings.simplefilter("ignore")
-    api = cent.AsyncClient(api_url, api_key, timeout=60)
+    api = cent.AsyncClient(api_url, api_key=api_key, request_timeout=60)
     for encoding in ("json", "protobuf"):
         user = f"python-{encoding}"
         chat, room, inbox = f"chat.{user}", f"room.{user}", f"${user}"
@@ -74,45 +74,47 @@ async def features(url, api_url, api_key, secret):
         assert (decode(first.data), first.offset, first.info.user) == ([1], 1, user), first
 
         await subscription.unsubscribe()
-        assert (await api.publish(cent.PublishRequest(channel=chat, data=[2]))).offset == 2
-        broadcast = await api.broadcast(cent.BroadcastRequest(channels=[chat], data=[3]))
-        assert broadcast.responses[0].result.offset == 3
-        batch = await api.batch(cent.BatchRequest(requests=[cent.PublishRequest(channel=chat, data=[4])]))
-        assert batch.replies[0].offset == 4
+        assert (await api.publish(channel=chat, data=[2])).offset == 2
+        broadcast = await api.broadcast(channels=[chat], data=[3])
+        assert broadcast.channels[0].result.offset == 3
+        batch = api.new_batch()
+        batched = batch.publish(channel=chat, data=[4])
+        await batch.send()
+        assert batched.result().offset == 4
         await subscription.subscribe()
         assert [decode((await chat_events.next("publication")).pub.data) for _ in range(3)] == [[2], [3], [4]]
         for history in (
             await subscription.history(limit=2, reverse=True),
-            await api.history(cent.HistoryRequest(channel=chat, limit=2, reverse=True)),
+            await api.history(channel=chat, limit=2, reverse=True),
         ):
             assert [decode(each.data) for each in history.publications] == [[4], [3]]
 
-        assert (await api.presence(cent.PresenceRequest(channel=room))).presence == {}
+        assert (await api.presence(channel=room)).presence == {}
         permit = jwt.encode({"sub": user, "channel": room, "info": [2]}, secret)
         subscription = client.new_subscription(room, room_events, permit, join_leave=True)
         await subscription.subscribe()
         for member in (
             (await room_events.next("join")).info,
             (await subscription.presence()).clients[client_id],
-            (await api.presence(cent.PresenceRequest(channel=room))).presence[client_id],
+            (await api.presence(channel=room)).presence[client_id],
         ):
             assert (member.user, decode(member.conn_info), decode(member.chan_info)) == (user, [1], [2]), member
         assert (await subscription.presence_stats()).num_users == 1
-        assert (await api.presence_stats(cent.PresenceStatsRequest(channel=room))).num_clients == 1
-        assert set((await api.channels(cent.ChannelsRequest(pattern=f"*.{user}"))).channels) == {chat, room}
-        assert "n1" in [node.name for node in (await api.info(cent.InfoRequest())).nodes]
+        assert (await api.presence_stats(channel=room)).num_clients == 1
+        assert set((await api.channels(pattern=f"*.{user}")).channels) == {chat, room}
+        assert "n1" in [node.name for node in (await api.info()).nodes]
 
-        await api.subscribe(cent.SubscribeRequest(user=user, channel=inbox))
+        await api.subscribe(user=user, channel=inbox)
         assert (await events.next("subscribed")).channel == inbox
-        await api.unsubscribe(cent.UnsubscribeRequest(user=user, channel=room))
+        await api.unsubscribe(user=user, channel=room)
         assert (await room_events.next("unsubscribed")).code == 2000
-        await api.refresh(cent.RefreshRequest(user=user))
-        await api.disconnect(cent.DisconnectRequest(user=user))
+        await api.refresh(user=user)
+        await api.disconnect(user=user)
         assert (await events.next("disconnected")).code == 3503
-        await api.history_remove(cent.HistoryRemoveRequest(channel=chat))
-        assert (await api.history(cent.HistoryRequest(channel=chat, limit=-1))).publications == []
+        await api.history_remove(channel=chat)
+        assert (await api.history(channel=chat, limit=-1)).publications == []
         report("passed", format=encoding)
-    await api.close()
+    await api.aclose()
 
 
 asyncio.run({"follow": follow, "features": features}[sys.argv[1]](*sys.argv[2:]))
