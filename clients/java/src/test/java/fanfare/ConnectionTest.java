@@ -160,11 +160,10 @@ class ConnectionTest {
     var together = new CyclicBarrier(count);
     var threads = Executors.newFixedThreadPool(count);
     try (var node =
-        new FakeNode(
-            request -> {
-              together.await();
-              return FakeNode.ACK;
-            })) {
+        new FakeNode(request -> {
+          together.await();
+          return FakeNode.ACK;
+        })) {
       var client = Fanfare.builder(node.url()).build();
       for (int round = 0; round < 3; round++) {
         Callable<Object> publish = () -> client.publish("news", "hi");

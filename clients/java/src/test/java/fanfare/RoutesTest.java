@@ -22,32 +22,29 @@ class RoutesTest {
   void aBatchShrinksToTheLimitOfAProxyAndOnlyItsInvalidMessagesFail() throws Exception {
     var stored = new AtomicInteger();
     try (var node =
-        new FakeNode(
-            request -> {
-              if (request.body().length() > 1000) {
-                return new FakeNode.Reply(413, "too large");
-              }
-              return new FakeNode.Reply(
-                  200,
-                  IntStream.range(0, (int) request.body().lines().count())
-                      .mapToObj(
-                          index ->
-                              "{'index':%s,'ack':{'position':'7-%s'}}\n"
-                                  .formatted(index, stored.incrementAndGet()))
-                      .collect(Collectors.joining()));
-            })) {
+        new FakeNode(request -> {
+          if (request.body().length() > 1000) {
+            return new FakeNode.Reply(413, "too large");
+          }
+          return new FakeNode.Reply(
+              200,
+              IntStream.range(0, (int) request.body().lines().count())
+                  .mapToObj(index ->
+                      "{'index':%s,'ack':{'position':'7-%s'}}\n"
+                          .formatted(index, stored.incrementAndGet()))
+                  .collect(Collectors.joining()));
+        })) {
       var drafts = new ArrayList<>(Collections.nCopies(12, Draft.of("news", "hi")));
       drafts.add(3, Draft.of("news", "x".repeat(2000)));
       drafts.add(5, Draft.of("news", Double.NaN));
       drafts.add(Draft.of("news", new byte[2 << 20]));
       List<String> results =
           FanfareClient.builder(node.url()).build().publishAll(drafts).stream()
-              .map(
-                  result ->
-                      result
-                          .failure()
-                          .map(FanfareException::code)
-                          .orElseGet(() -> result.ack().position()))
+              .map(result ->
+                  result
+                      .failure()
+                      .map(FanfareException::code)
+                      .orElseGet(() -> result.ack().position()))
               .toList();
       assertEquals(
           "7-1 7-2 7-3 http_413 7-4 invalid_argument 7-5 7-6 7-7 7-8 7-9 7-10 7-11 7-12"

@@ -281,11 +281,8 @@ class SerializerTest {
             mapper::writeValueAsString,
             (json, type) -> mapper.readValue(json, mapper.constructType(type)));
     try (var node =
-        new FakeNode(
-            request ->
-                request.body().isEmpty()
-                    ? FakeNode.page("C1", "{'order_total':40}")
-                    : FakeNode.ACK)) {
+        new FakeNode(request ->
+            request.body().isEmpty() ? FakeNode.page("C1", "{'order_total':40}") : FakeNode.ACK)) {
       var client = FanfareClient.builder(node.url()).serializer(serializer).build();
       client.publish("news", new Order(30));
       assertEquals("{\"order_total\":30}", node.seen.get(0).body());

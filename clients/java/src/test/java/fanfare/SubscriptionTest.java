@@ -87,11 +87,10 @@ class SubscriptionTest {
     try (var node = new FakeNode(SubscriptionTest::newsOrAck)) {
       var client =
           FanfareClient.builder(node.url())
-              .token(
-                  () -> {
-                    isFetching.countDown();
-                    return FakeNode.never();
-                  })
+              .token(() -> {
+                isFetching.countDown();
+                return FakeNode.never();
+              })
               .build();
       var subscription = client.newSubscription("news", message -> {}).start();
       isFetching.await();

@@ -28,9 +28,8 @@ class TokenTest {
   @Test
   void aPublishSaysWhyItsTokenWasRefused() throws Exception {
     try (var node =
-        new FakeNode(
-            request ->
-                FakeNode.refusal(401, "unauthenticated", "reauthenticate", "exp is too late"))) {
+        new FakeNode(request ->
+            FakeNode.refusal(401, "unauthenticated", "reauthenticate", "exp is too late"))) {
       var client = Fanfare.builder(node.url()).key("wrong").build();
       assertEquals(
           "exp is too late",
@@ -56,18 +55,17 @@ class TokenTest {
     var isRenewed = new CountDownLatch(1);
     var threads = Executors.newFixedThreadPool(count);
     try (var node =
-        new FakeNode(
-            request -> {
-              if (!request.authorization().equals("Bearer t1")) {
-                isRenewed.countDown();
-                return FakeNode.ACK;
-              }
-              // One rejection of the old token arrives when the new one is in use.
-              if (together.await() == 0) {
-                isRenewed.await();
-              }
-              return FakeNode.refusal(401, "token_expired", "reauthenticate", "expired");
-            })) {
+        new FakeNode(request -> {
+          if (!request.authorization().equals("Bearer t1")) {
+            isRenewed.countDown();
+            return FakeNode.ACK;
+          }
+          // One rejection of the old token arrives when the new one is in use.
+          if (together.await() == 0) {
+            isRenewed.await();
+          }
+          return FakeNode.refusal(401, "token_expired", "reauthenticate", "expired");
+        })) {
       var client =
           FanfareClient.builder(node.url()).token(() -> "t" + runs.incrementAndGet()).build();
       Callable<Object> publish = () -> client.publish("news", "hi");

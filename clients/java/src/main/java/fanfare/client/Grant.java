@@ -73,19 +73,18 @@ public final class Grant {
   /** Adds a right. Even an empty list replaces {@code auth.user}. */
   public Grant allow(Right right, Collection<String> patterns) {
     String name = right.name().toLowerCase(Locale.ROOT);
-    return withRights(
-        rights -> {
-          JsonArray list = rights.has(name) ? rights.getAsJsonArray(name) : new JsonArray();
-          for (String pattern : patterns) {
-            boolean isValid = pattern != null && pattern.matches(PATTERN);
-            require(isValid, pattern + " is not a pattern: put ids through segment");
-            list.add(pattern);
-          }
-          require(
-              list.size() <= MAX_PATTERNS,
-              name + " has more than " + MAX_PATTERNS + " patterns: use a wildcard");
-          rights.add(name, list);
-        });
+    return withRights(rights -> {
+      JsonArray list = rights.has(name) ? rights.getAsJsonArray(name) : new JsonArray();
+      for (String pattern : patterns) {
+        boolean isValid = pattern != null && pattern.matches(PATTERN);
+        require(isValid, pattern + " is not a pattern: put ids through segment");
+        list.add(pattern);
+      }
+      require(
+          list.size() <= MAX_PATTERNS,
+          name + " has more than " + MAX_PATTERNS + " patterns: use a wildcard");
+      rights.add(name, list);
+    });
   }
 
   /** Replaces {@code auth.user} even if no right is added. */

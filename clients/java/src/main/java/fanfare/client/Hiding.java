@@ -91,10 +91,9 @@ final class Hiding {
         isStrict
             && !field.isAnnotationPresent(Expose.class)
             && fields.stream()
-                .anyMatch(
-                    other ->
-                        other.getDeclaringClass() == field.getDeclaringClass()
-                            && other.isAnnotationPresent(Expose.class));
+                .anyMatch(other ->
+                    other.getDeclaringClass() == field.getDeclaringClass()
+                        && other.isAnnotationPresent(Expose.class));
     if (lacksExpose || isIgnoredType(field.getType()) || isHidden(field)) {
       hidden.add(field);
     }
@@ -177,10 +176,9 @@ final class Hiding {
           && !has(annotation, "allowGetters", true)) {
         List<Field> owners =
             fields.stream()
-                .filter(
-                    field ->
-                        field.equals(member)
-                            || (member instanceof Method && accesses((Method) member, field)))
+                .filter(field ->
+                    field.equals(member)
+                        || (member instanceof Method && accesses((Method) member, field)))
                 .collect(Collectors.toList());
         if (isStrict || owners.isEmpty() || is(annotation, "JsonIncludeProperties")) {
           doubt("@" + annotation.annotationType().getSimpleName() + " on a property");

@@ -105,16 +105,15 @@ final class HttpClientTransport implements Transport {
     CompletableFuture<?> sending =
         client.sendAsync(request.build(), head -> receive(exchange, head));
     exchange.onAbort(() -> sending.cancel(true));
-    sending.whenComplete(
-        (response, error) -> {
-          if (error != null) {
-            // The other classes must work without java.net.http.
-            boolean isLate =
-                error instanceof HttpTimeoutException
-                    || error.getCause() instanceof HttpTimeoutException;
-            exchange.fail(isLate ? new TimeoutException() : error);
-          }
-        });
+    sending.whenComplete((response, error) -> {
+      if (error != null) {
+        // The other classes must work without java.net.http.
+        boolean isLate =
+            error instanceof HttpTimeoutException
+                || error.getCause() instanceof HttpTimeoutException;
+        exchange.fail(isLate ? new TimeoutException() : error);
+      }
+    });
   }
 
   /**
@@ -124,10 +123,9 @@ final class HttpClientTransport implements Transport {
       Exchange exchange, HttpResponse.ResponseInfo head) {
     HttpResponse.BodySubscriber<byte[]> body = HttpResponse.BodySubscribers.ofByteArray();
     body.getBody()
-        .thenAccept(
-            bytes ->
-                exchange.response.complete(
-                    new Response(head.statusCode(), head.headers().map(), bytes)));
+        .thenAccept(bytes ->
+            exchange.response.complete(
+                new Response(head.statusCode(), head.headers().map(), bytes)));
     return body;
   }
 

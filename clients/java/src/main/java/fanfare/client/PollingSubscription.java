@@ -60,26 +60,24 @@ final class PollingSubscription implements Subscription {
 
   @Override
   public Subscription start() {
-    return start(
-        task -> {
-          Thread own = new Thread(task, "fanfare " + topic);
-          own.setDaemon(false);
-          own.start();
-        });
+    return start(task -> {
+      Thread own = new Thread(task, "fanfare " + topic);
+      own.setDaemon(false);
+      own.start();
+    });
   }
 
   @Override
   public Subscription start(Executor executor) {
     markStarted();
     try {
-      executor.execute(
-          () -> {
-            try {
-              runToTheEnd();
-            } catch (RuntimeException error) {
-              Cluster.LOG.log(Level.SEVERE, "the subscription to " + topic + " has failed", error);
-            }
-          });
+      executor.execute(() -> {
+        try {
+          runToTheEnd();
+        } catch (RuntimeException error) {
+          Cluster.LOG.log(Level.SEVERE, "the subscription to " + topic + " has failed", error);
+        }
+      });
     } catch (RuntimeException rejected) {
       completion.completeExceptionally(rejected);
       throw rejected;

@@ -23,14 +23,13 @@ final class UrlConnectionTransport implements Transport {
 
   @Override
   public void send(Exchange exchange) {
-    Threads.BLOCKING.execute(
-        () -> {
-          try {
-            exchange.response.complete(perform(exchange));
-          } catch (IOException | RuntimeException error) {
-            exchange.fail(error);
-          }
-        });
+    Threads.BLOCKING.execute(() -> {
+      try {
+        exchange.response.complete(perform(exchange));
+      } catch (IOException | RuntimeException error) {
+        exchange.fail(error);
+      }
+    });
   }
 
   private Response perform(Exchange exchange) throws IOException {

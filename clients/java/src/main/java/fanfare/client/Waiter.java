@@ -77,13 +77,12 @@ final class Waiter {
     AtomicBoolean isOver = new AtomicBoolean();
     CompletableFuture<Void> alarm = new CompletableFuture<>();
     CompletableFuture<Void> rung =
-        alarm.handle(
-            (nothing, error) -> {
-              if (!isOver.getAndSet(true)) {
-                thread.interrupt();
-              }
-              return null;
-            });
+        alarm.handle((nothing, error) -> {
+          if (!isOver.getAndSet(true)) {
+            thread.interrupt();
+          }
+          return null;
+        });
     watch(alarm.completeOnTimeout(null, limitMs, TimeUnit.MILLISECONDS));
     try {
       return task.call();
