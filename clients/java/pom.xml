@@ -20,7 +20,7 @@
     <dependency>
       <groupId>com.google.code.gson</groupId>
       <artifactId>gson</artifactId>
-      <version>2.13.2</version>
+      <version>2.15.0</version>
     </dependency>
   </dependencies>
 
@@ -35,7 +35,7 @@
     <plugins>
       <plugin>
         <artifactId>maven-compiler-plugin</artifactId>
-        <version>3.13.0</version>
+        <version>3.16.0</version>
         <configuration>
           <compilerArgs><arg>-Xlint:all</arg></compilerArgs>
         </configuration>
@@ -44,37 +44,44 @@
   </build>
 
   <profiles>
-    <!-- Run the tests with `mvn -P tests test`. They need Java 17 and the address 127.0.0.2, which an installation must not. -->
+    <!-- Run the tests with `mvn -P tests test`. They need Java 25, Maven 3.10 and the address 127.0.0.2, which an installation must not. -->
     <profile>
       <id>tests</id>
       <properties>
         <maven.test.skip>false</maven.test.skip>
-        <maven.compiler.testRelease>17</maven.compiler.testRelease>
+        <maven.compiler.testRelease>25</maven.compiler.testRelease>
       </properties>
       <dependencies>
         <dependency>
           <groupId>org.junit.jupiter</groupId>
           <artifactId>junit-jupiter</artifactId>
-          <version>5.13.4</version>
+          <version>6.1.3</version>
           <scope>test</scope>
         </dependency>
         <dependency>
+          <groupId>tools.jackson.core</groupId>
+          <artifactId>jackson-databind</artifactId>
+          <version>3.3.1</version>
+          <scope>test</scope>
+        </dependency>
+        <!-- Programs for version 0.3.0 may use Jackson 2, whose classes have other names. -->
+        <dependency>
           <groupId>com.fasterxml.jackson.core</groupId>
           <artifactId>jackson-databind</artifactId>
-          <version>2.19.2</version>
+          <version>2.23.1</version>
           <scope>test</scope>
         </dependency>
         <!-- For compiling the worker of the README. -->
         <dependency>
           <groupId>org.springframework</groupId>
           <artifactId>spring-context</artifactId>
-          <version>6.2.11</version>
+          <version>7.1.1</version>
           <scope>test</scope>
         </dependency>
         <dependency>
           <groupId>org.springframework</groupId>
           <artifactId>spring-jdbc</artifactId>
-          <version>6.2.11</version>
+          <version>7.1.1</version>
           <scope>test</scope>
         </dependency>
       </dependencies>
@@ -82,7 +89,7 @@
         <plugins>
           <plugin>
             <artifactId>maven-surefire-plugin</artifactId>
-            <version>3.5.3</version>
+            <version>3.7.0</version>
             <configuration>
               <systemPropertyVariables>
                 <junit.jupiter.execution.timeout.default>120 s</junit.jupiter.execution.timeout.default>
@@ -93,6 +100,7 @@
           <!-- Spring Boot 2.6 replaces the version of Gson with this one. -->
           <plugin>
             <artifactId>maven-dependency-plugin</artifactId>
+            <version>3.11.0</version>
             <executions>
               <execution>
                 <phase>generate-test-resources</phase>

@@ -12,10 +12,6 @@ import com.fasterxml.jackson.annotation.JsonIgnoreType;
 import com.fasterxml.jackson.annotation.JsonIncludeProperties;
 import com.fasterxml.jackson.annotation.JsonProperty;
 import com.fasterxml.jackson.annotation.JsonView;
-import com.fasterxml.jackson.databind.JsonNode;
-import com.fasterxml.jackson.databind.ObjectMapper;
-import com.fasterxml.jackson.databind.annotation.JsonSerialize;
-import com.fasterxml.jackson.databind.ser.std.NullSerializer;
 import com.google.gson.GsonBuilder;
 import com.google.gson.JsonElement;
 import com.google.gson.JsonPrimitive;
@@ -49,6 +45,10 @@ import java.util.Set;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import org.junit.jupiter.api.Test;
+import tools.jackson.databind.JsonNode;
+import tools.jackson.databind.ObjectMapper;
+import tools.jackson.databind.annotation.JsonSerialize;
+import tools.jackson.databind.ser.std.NullSerializer;
 
 class SerializerTest {
   private static String json(Object value) {
@@ -227,7 +227,7 @@ class SerializerTest {
   }
 
   @Test
-  void aTreeOfJacksonIsWrittenAsItsJsonButNotRead() throws IOException {
+  void aTreeOfJacksonIsWrittenAsItsJsonButNotRead() {
     var message =
         Message.builder("news", "7-1")
             .data(new ObjectMapper().readTree("{\"n\":[9007199254740993]}"))

@@ -11,6 +11,7 @@ import javax.net.ssl.SSLSession;
 /**
  * Responds to a server's end of TLS 1.3 with its own, and delegates everything else. The HttpClient
  * of Java 17 does not, so with a server that waits for it, a request hangs on a dead connection.
+ * That of Java 25 no longer needs this.
  */
 final class FullCloseEngine extends SSLEngine {
   private final SSLEngine engine;
