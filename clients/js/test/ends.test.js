@@ -8,7 +8,6 @@ import { createResumableStreamContext } from "../src/ai.js";
 import { connect } from "../src/index.js";
 import { tabs } from "../src/tabs.js";
 import { fakeServer } from "../src/testing.js";
-import "./locks.js";
 import { aborted, all, brief, TRANSPORTS } from "./suite/support.js";
 import { eventually, session } from "./users.js";
 
@@ -26,6 +25,8 @@ for (const via of TRANSPORTS) {
     const items = client.items("run.1", { from: "first" });
     server.publish("run.1", "a");
     assert.equal((await items.next()).value.data, "a");
+    // A poll can only be cut once it waits.
+    await server.settled();
     server.cut();
     server.publish("run.1", "b");
     server.abandon("run.1");

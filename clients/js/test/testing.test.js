@@ -194,3 +194,10 @@ test("an admin call says that the in-memory node does not offer it", async () =>
   await assert.rejects(admin(client).rules(), { code: "unsupported", message: /no admin API/ });
   client.close();
 });
+
+test("a batch is answered before the event loop turns, so a simulated clock cannot overtake it", async () => {
+  const server = fakeServer(), body = new Blob(['{"topic":"news","data":1}']);
+  server.options.fetch("http://fake/v1/publish/batch", { method: "POST", body });
+  await new Promise((done) => setImmediate(done));
+  assert.equal(server.messages("news").length, 1);
+});

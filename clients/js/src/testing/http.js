@@ -210,7 +210,8 @@ async function page(node, { url, access, headers, signal }) {
   const read = asked.map((one) => naming(one.topic, () => node.attach(one, access, "history")));
   const responses = read.map(({ subscribed }) => subscribed);
   const all = read.flatMap(({ items }) => items);
-  const items = all.length || !wait ? all.slice(0, limit) : await next(node, asked, wait * 1000, signal);
+  const isImmediate = all.length > 0 || !wait;
+  const items = isImmediate ? all.slice(0, limit) : await next(node, asked, wait * 1000, signal);
   // A topic without items keeps its start position.
   const cursor = cursorAfter([...responses, ...items]);
   const etag = `W/"j-${cursor}"`;
@@ -226,6 +227,8 @@ async function page(node, { url, access, headers, signal }) {
       return [topic, { ...subscribed, ...(log?.end && reached[topic] === log.at(log.head) && { end: log.end }) }];
     }),
   );
+  // A client whose topics have all ended opens no session, which would otherwise show that it is back.
+  if (isImmediate && Object.values(topics).every(({ end }) => end)) node.countReturn();
   const body = { topics, items, more: all.length > items.length && all.length > limit, cursor };
   return new Response(`${JSON.stringify(body)}\n`, {
     headers: { ...JSON_TYPE, ETag: etag, Link: `</v1/poll?${then}>; rel="next"` },
@@ -405,6 +408,14 @@ const ROUTES = /** @type {Record<string, (node: Node, asked: RequestContext) => 
 const ADMIN_ROUTE = /^\/v1\/(topics|rules|sessions|disconnect|trace|revo|hooks)/;
 
 /**
+ * Reads a `Blob` directly if it can. Node 26 streams one only in a later turn of the event loop, and a test with a
+ * simulated clock would let the request time out meanwhile.
+ * @param {any} body
+ * @returns {Promise<string>}
+ */
+const textOf = (body) => (body?.text ? body : new Response(body)).text();
+
+/**
  * @param {Node} node
  * @returns {typeof fetch}
  */
@@ -430,7 +441,7 @@ export const fetchFrom =
       if (!route) throw new Refusal("no_route", `this node does not know ${method} ${url.pathname}`);
       node.check("connect");
       const access = node.access(headers.get("Authorization")?.replace(/^Bearer /, ""));
-      const text = typeof body === "string" ? body : await new Response(body).text();
+      const text = typeof body === "string" ? body : await textOf(body);
       answer = await route(node, { url, access, headers, signal, body: text });
       if (/^\/v1\/(sse|poll)$/.test(url.pathname)) answer.headers.set("Fanfare-Time", now());
     } catch (error) {

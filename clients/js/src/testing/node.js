@@ -237,6 +237,11 @@ export class Node {
     for (const session of cut) session.close(1006);
   }
 
+  /** Notes that a client has connected, which may be one that was cut. */
+  countReturn() {
+    if (this.away > 0) this.away -= 1;
+  }
+
   async settled() {
     const end = performance.now() + 5000;
     for (let [quietTicks, seen] = [0, -1]; quietTicks < 5;) {

@@ -126,7 +126,7 @@ export class Session {
     this.lane = new Lane(node, node.access(undefined));
     this.memberships = new Memberships(node);
     node.sessions.add(this);
-    if (node.away > 0) node.away -= 1;
+    node.countReturn();
   }
 
   /**
