@@ -9,7 +9,7 @@ const built = process.env.FOLLOWERS;
 /** @type {Record<string, string[][]>} */
 const COMMANDS = {
   "centrifuge-go": FORMATS.map((format) => [`${built}/follow`, format]),
-  "centrifuge-java": [["java", "-cp", `${built}:${built}/dependency/*`, "Follow"]],
+  "centrifuge-java": [["java", "-cp", `${built}:${built}/dependency/*`, "sdk.Follow"]],
 };
 
 const cluster = await startCluster({ env: ENV });

@@ -1,3 +1,5 @@
+package sdk;
+
 import io.github.centrifugal.centrifuge.Client;
 import io.github.centrifugal.centrifuge.DuplicateSubscriptionException;
 import io.github.centrifugal.centrifuge.EventListener;
