@@ -177,9 +177,31 @@ def test_a_reader_that_falls_behind_is_not_fed_until_it_has_room() -> None:
         # This one was on its way.
         await peer.items("news", "7-1101")
         await peer.send("unsubscribed", id=left["id"], topic="news")
+        # Taking queued items does not yield to the event loop, so the client must read these frames first.
+        pong = await peer.socket.ping()
+        await pong
         assert await take(news, 601) == [f"7-{n}" for n in range(1, 602)]
         await peer.subscribed(await peer.expect("subscribe", **{"from": "7-1101"}), "7-1101", "7-1102")
         await peer.items("news", "7-1102")
+        assert await take(news, 501) == [f"7-{n}" for n in range(602, 1103)]
+
+    play(story)
+
+
+def test_a_reader_that_has_room_before_the_node_has_unsubscribed_gets_each_message_once() -> None:
+    async def story(played: Node, push: Fanfare) -> None:
+        news = push.subscribe("news")
+        peer = await played.accept()
+        await peer.admit("news", "latest", "7-0", "7-0")
+        await peer.items("news", *[f"7-{n}" for n in range(1, 1101)])
+        left = await peer.expect("unsubscribe", topic="news")
+        assert await take(news, 601) == [f"7-{n}" for n in range(1, 602)]
+        asked = await peer.expect("subscribe", **{"from": "7-1100"})
+        # These two belong to the first subscription.
+        await peer.items("news", "7-1101")
+        await peer.send("unsubscribed", id=left["id"], topic="news")
+        await peer.subscribed(asked, "7-1100", "7-1102")
+        await peer.items("news", "7-1101", "7-1102")
         assert await take(news, 501) == [f"7-{n}" for n in range(602, 1103)]
 
     play(story)
