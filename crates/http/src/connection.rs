@@ -81,7 +81,7 @@ impl Connection {
 
     /// Completes when a connection served by hyper should shut down gracefully: the listener has
     /// stopped, or the connection has had no request for `idle`. hyper has its own idle timer for
-    /// HTTP/1.1, but does not start it while the input could still be the HTTP/2 preface.
+    /// HTTP/1.1, but does not get the connection while the input could still be the HTTP/2 preface.
     pub(crate) async fn shutdown_due(&self, idle: Duration) {
         let is_idle = || match self.http2.load(Ordering::Relaxed) {
             true => self.streams.load(Ordering::Relaxed) == 0,

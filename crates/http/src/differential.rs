@@ -141,7 +141,7 @@ async fn run(script: &[u8], fast_path: bool) -> ([Transcript; 2], usize) {
         after_script.closed = false;
         at_end.remove_rejection();
     }
-    // After a handover, hyper waits for the rest of the preface until the idle timeout.
+    // After a handover, the listener waits for the rest of the preface until the idle timeout.
     if sent.ends_with(HTTP2_PREFACE.trim_end_matches("SM\r\n\r\n")) {
         at_end.remove_rejection();
         at_end.closed = false;

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::error::Error;
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
@@ -16,8 +16,8 @@ use futures_util::future::FutureExt as _;
 use http::header::{CONTENT_TYPE, TRANSFER_ENCODING};
 use http::{HeaderMap, Request, Response, StatusCode, Version};
 use hyper::body::{Frame, Incoming, SizeHint};
+use hyper::server::conn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::server::conn::auto;
 use tower::ServiceExt as _;
 use tracing::{debug, warn};
 
@@ -26,7 +26,7 @@ use crate::connection::Connection;
 use crate::drain;
 use crate::http2::{self, SharedStreams, StreamExecutor};
 use crate::limits::Limits;
-use crate::preface::detect_preface;
+use crate::preface::{Detected, detect};
 use crate::service::HttpService;
 use crate::stream_timeout::TimedBody;
 
@@ -41,10 +41,6 @@ pub(crate) async fn serve(
     warnings: &LogThrottle,
 ) {
     let (from, context) = (connection.from, &connection.context);
-    let stream = detect_preface(stream, buffered, {
-        let connection = Arc::clone(&connection);
-        move || connection.on_http2_preface()
-    });
     let shared = (!limits.shared_paths.is_empty()).then(Arc::<SharedStreams>::default);
     let service = hyper::service::service_fn({
         let (shared, shared_paths) = (shared.clone(), limits.shared_paths);
@@ -62,20 +58,26 @@ pub(crate) async fn serve(
         }
     });
     let executor = StreamExecutor::new(&connection, shared.clone(), limits.write_timeout);
-    let builder = builder(&limits, executor);
-    let http = builder
-        .serve_connection_with_upgrades(TokioIo::new(stream.clone()), service)
-        .into_owned();
-    let mut http = std::pin::pin!(http);
-    let mut serving = std::pin::pin!(async {
-        tokio::select! { biased;
-            result = &mut http => result,
-            () = connection.shutdown_due(limits.idle_timeout) => {
-                // HTTP/2 sends GOAWAY, and HTTP/1.1 closes after the current response.
-                http.as_mut().graceful_shutdown();
-                http.await
+    let due = || connection.shutdown_due(limits.idle_timeout);
+    let mut serving = pin!(async {
+        let detected = tokio::select! { biased;
+            detected = detect(stream.clone(), buffered) => detected?,
+            () = due() => return Ok(()),
+        };
+        match detected {
+            Detected::Http1(stream) => {
+                let http = http1_builder(&limits).serve_connection(TokioIo::new(stream), service);
+                let http = pin!(http.with_upgrades());
+                run(http, due(), |http| http.graceful_shutdown()).await?;
+            }
+            Detected::Http2(stream) => {
+                connection.on_http2_preface()?;
+                let io = TokioIo::new(stream);
+                let http = pin!(http2_builder(&limits, executor).serve_connection(io, service));
+                run(http, due(), |http| http.graceful_shutdown()).await?;
             }
         }
+        Ok::<_, Box<dyn Error + Send + Sync>>(())
     });
     let result = match shared {
         Some(shared) => shared
@@ -96,7 +98,23 @@ pub(crate) async fn serve(
     }
     // The usual error is a malformed head, and the client may still be sending the rest of it.
     if result.is_err() || connection.must_linger() {
-        linger(stream, context).await;
+        linger(stream.clone(), context).await;
+    }
+}
+
+/// Runs a connection, and shuts it down once `due` completes. HTTP/2 then sends GOAWAY, and HTTP/1.1
+/// closes after the current response.
+async fn run<C: Future>(
+    mut http: Pin<&mut C>,
+    due: impl Future<Output = ()>,
+    shut_down: impl FnOnce(Pin<&mut C>),
+) -> C::Output {
+    tokio::select! { biased;
+        result = &mut http => result,
+        () = due => {
+            shut_down(http.as_mut());
+            http.await
+        }
     }
 }
 
@@ -107,10 +125,9 @@ fn is_invalid_data(error: &(dyn Error + 'static)) -> bool {
         .any(|error| error.kind() == io::ErrorKind::InvalidData)
 }
 
-fn builder(limits: &Limits, executor: StreamExecutor) -> auto::Builder<StreamExecutor> {
-    let mut builder = auto::Builder::new(executor);
+fn http1_builder(limits: &Limits) -> conn::http1::Builder {
+    let mut builder = conn::http1::Builder::new();
     builder
-        .http1()
         .timer(TokioTimer::new())
         // This timer also runs between requests, so it serves as the idle timeout. The first head
         // has its own, shorter timeout.
@@ -118,7 +135,14 @@ fn builder(limits: &Limits, executor: StreamExecutor) -> auto::Builder<StreamExe
         .max_buf_size(limits.head_bytes)
         .keep_alive(true);
     builder
-        .http2()
+}
+
+fn http2_builder(
+    limits: &Limits,
+    executor: StreamExecutor,
+) -> conn::http2::Builder<StreamExecutor> {
+    let mut builder = conn::http2::Builder::new(executor);
+    builder
         .timer(TokioTimer::new())
         .max_concurrent_streams(limits.http2_streams)
         .max_pending_accept_reset_streams(limits.http2_resets)

@@ -1,46 +1,61 @@
-//! Detects HTTP/2 by its connection preface, before any request arrives. This exempts gRPC clients,
-//! which connect long before their first call, from the header timeout.
+//! Tells HTTP/2 from HTTP/1 by the connection preface, before any request arrives. This exempts gRPC
+//! clients, which connect long before their first call, from the header timeout.
+//!
+//! hyper-util's own detection rejects a preface that arrives in parts, and accepts one after an
+//! empty line.
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
 use bytes::{Buf as _, Bytes};
 use fanfare_host::{PeerCertificate, Socket, Stream};
 use parking_lot::Mutex;
+use tokio::io::AsyncReadExt as _;
 
 /// The first bytes that an HTTP/2 client sends (RFC 9113, 3.4).
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// The value of `seen` once the preface has been read completely or has been ruled out.
-const DECIDED: usize = usize::MAX;
+/// The size of hyper's own first read, so that a request head needs no further read.
+const FIRST_READ_BYTES: usize = 8 << 10;
 
-/// Wraps a stream so that it first yields `buffered`, and calls `on_preface` if its input starts
-/// with the HTTP/2 preface. An error from `on_preface` fails the read.
-pub(crate) fn detect_preface(
-    stream: &Stream,
-    buffered: Bytes,
-    on_preface: impl Fn() -> io::Result<()> + Send + Sync + 'static,
-) -> Stream {
-    Stream::new(Arc::new(PrefaceDetector {
+/// A connection whose protocol is known. Its stream still yields every byte of the input.
+pub(crate) enum Detected {
+    Http1(Stream),
+    Http2(Stream),
+}
+
+/// Reads until the input is the preface, or cannot become it. `buffered` holds the bytes that were
+/// already read from the stream.
+pub(crate) async fn detect(mut stream: Stream, mut buffered: Bytes) -> io::Result<Detected> {
+    while buffered.len() < PREFACE.len() && PREFACE.starts_with(&buffered) {
+        let mut input = Vec::with_capacity(FIRST_READ_BYTES);
+        input.extend_from_slice(&buffered);
+        if stream.read_buf(&mut input).await? == 0 {
+            break;
+        }
+        buffered = input.into();
+    }
+    let is_http2 = buffered.starts_with(PREFACE);
+    let stream = Stream::new(Arc::new(Rewound {
         inner: Arc::clone(stream.socket()),
         has_buffered: AtomicBool::new(!buffered.is_empty()),
         buffered: Mutex::new(buffered),
-        seen: AtomicUsize::new(0),
-        on_preface,
-    }))
+    }));
+    Ok(match is_http2 {
+        true => Detected::Http2(stream),
+        false => Detected::Http1(stream),
+    })
 }
 
-struct PrefaceDetector<F> {
+/// A socket that first yields the bytes that were already read from it.
+struct Rewound {
     inner: Arc<dyn Socket>,
     has_buffered: AtomicBool,
     buffered: Mutex<Bytes>,
-    /// Number of preface bytes read so far.
-    seen: AtomicUsize,
-    on_preface: F,
 }
 
-impl<F: Fn() -> io::Result<()> + Send + Sync + 'static> PrefaceDetector<F> {
+impl Rewound {
     fn read_buffered(&self, buf: &mut [u8]) -> usize {
         let mut buffered = self.buffered.lock();
         let count = buffered.len().min(buf.len());
@@ -49,29 +64,9 @@ impl<F: Fn() -> io::Result<()> + Send + Sync + 'static> PrefaceDetector<F> {
             .store(!buffered.is_empty(), Ordering::Relaxed);
         count
     }
-
-    fn inspect(&self, read: &[u8]) -> io::Result<()> {
-        let seen = self.seen.load(Ordering::Relaxed);
-        let Some(remaining) = PREFACE.get(seen..).filter(|_| !read.is_empty()) else {
-            return Ok(());
-        };
-        let count = read.len().min(remaining.len());
-        let complete = count == remaining.len();
-        let matches = read[..count] == remaining[..count];
-        let seen = if matches && !complete {
-            seen + count
-        } else {
-            DECIDED
-        };
-        self.seen.store(seen, Ordering::Relaxed);
-        if matches && complete {
-            (self.on_preface)()?;
-        }
-        Ok(())
-    }
 }
 
-impl<F: Fn() -> io::Result<()> + Send + Sync + 'static> Socket for PrefaceDetector<F> {
+impl Socket for Rewound {
     fn poll_read_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.has_buffered.load(Ordering::Relaxed) {
             return Poll::Ready(Ok(()));
@@ -80,12 +75,10 @@ impl<F: Fn() -> io::Result<()> + Send + Sync + 'static> Socket for PrefaceDetect
     }
 
     fn try_read(&self, buf: &mut [u8]) -> io::Result<usize> {
-        let read = match self.has_buffered.load(Ordering::Relaxed) {
-            true => self.read_buffered(buf),
-            false => self.inner.try_read(buf)?,
-        };
-        self.inspect(&buf[..read])?;
-        Ok(read)
+        match self.has_buffered.load(Ordering::Relaxed) {
+            true => Ok(self.read_buffered(buf)),
+            false => self.inner.try_read(buf),
+        }
     }
 
     fn poll_write_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -15,9 +15,8 @@ use http::header::{
     SEC_WEBSOCKET_VERSION, UPGRADE,
 };
 use http::{Extensions, HeaderMap, HeaderName, HeaderValue, StatusCode};
-use hyper::upgrade::OnUpgrade;
+use hyper::upgrade::{OnUpgrade, Parts};
 use hyper_util::rt::TokioIo;
-use hyper_util::server::conn::auto;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 
@@ -113,9 +112,7 @@ pub(crate) fn upgrade<F: Future<Output = ()> + Send + 'static>(
 /// Waits for hyper to complete the upgrade.
 async fn upgraded(upgrade: OnUpgrade) -> Option<(Stream, Handover)> {
     let upgraded = upgrade.await.ok()?;
-    let Ok(auto::upgrade::Parts { io, read_buf, .. }) =
-        auto::upgrade::downcast::<TokioIo<Stream>>(upgraded)
-    else {
+    let Ok(Parts { io, read_buf, .. }) = upgraded.downcast::<TokioIo<Stream>>() else {
         tracing::error!("a WebSocket arrived on a stream that the accept loop did not create");
         return None;
     };

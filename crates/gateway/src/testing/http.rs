@@ -11,8 +11,7 @@ use fanfare_protocol::poll::PollBody;
 use http::{HeaderMap, Response, request};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use hyper_util::server::conn::auto;
+use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use serde_json::Value;
 use tower::ServiceExt as _;
@@ -99,9 +98,9 @@ impl Fixture {
         let with_body = |request: http::Request<Incoming>| request.map(Body::new);
         let service = TowerToHyperService::new(self.router.clone().map_request(with_body));
         self.deps.tracker.spawn(async move {
-            let connection = auto::Builder::new(TokioExecutor::new());
-            connection
-                .serve_connection_with_upgrades(TokioIo::new(server), service)
+            hyper::server::conn::http1::Builder::new()
+                .serve_connection(TokioIo::new(server), service)
+                .with_upgrades()
                 .await
                 .ok();
         });

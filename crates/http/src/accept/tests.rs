@@ -84,6 +84,33 @@ async fn a_part_of_the_http2_preface_does_not_stop_the_idle_timeout() {
     }
 }
 
+#[tokio::test]
+async fn the_http2_preface_may_arrive_in_parts() {
+    let endpoint = endpoint(test_limits(8)).await;
+    let mut client = endpoint.connect().await;
+    for part in HTTP2.chunks(7) {
+        client.send(part).await;
+        // The response shows that the listener has also had time to read the part.
+        let mut other = endpoint.connect().await;
+        other.send(REQUEST).await;
+        other.read_to("here").await;
+    }
+    client.send(frame(SETTINGS, 0, b"")).await;
+    next(&mut client, SETTINGS, ACK).await;
+}
+
+#[tokio::test]
+async fn the_http2_preface_must_be_the_first_input() {
+    let endpoint = endpoint(test_limits(8)).await;
+    let mut client = endpoint.connect().await;
+    client.send([b"\r\n", HTTP2].concat()).await;
+    let response = client.end().await;
+    assert!(
+        response.is_empty() || response.starts_with("HTTP/1.1 400"),
+        "{response:?}"
+    );
+}
+
 const HTTP2: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
