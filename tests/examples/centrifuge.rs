@@ -1,8 +1,6 @@
 //! Drives tokio-centrifuge for tests/dialects: `centrifuge URL TOKEN CHANNEL` subscribes, publishes
 //! one message, and prints each publication as a JSON line.
 
-#![expect(clippy::print_stdout, reason = "the test reads this output")]
-
 use anyhow::{Result, bail, ensure};
 use serde_json::{Value, json};
 use tokio_centrifuge::client::Client;

@@ -88,9 +88,10 @@ impl Balance {
         let requested = &self.requested;
         // The counts are wrong while a transfer is under way.
         let is_counted = leaders.len() == observed.view.shards.len();
-        let led = Some(led(observed, &leaders))
-            .filter(|_| is_counted)
-            .unwrap_or_default();
+        let led = match is_counted {
+            true => led(observed, &leaders),
+            false => BTreeMap::new(),
+        };
         let hand_over = leaders
             .values()
             .filter(|leader| !requested.contains_key(&leader.shard))

@@ -53,7 +53,7 @@ pub(crate) async fn renew(shared: Arc<Shared>, me: Identity) {
 /// Fetches the renewal counts of silent nodes from live ones. A node that starts while another is
 /// down has missed that node's heartbeats.
 pub(crate) async fn learn(shared: Arc<Shared>) {
-    for round in 0.. {
+    for round in 0..=usize::MAX {
         shared.deps.clock().tick(shared.config.times.round).await;
         shared.fetch_renewal_counts(round).await;
     }

@@ -45,7 +45,7 @@ impl Gauge {
         let less = |n: u64| Some(n.saturating_sub(1));
         // The closure always returns `Some`, so the update cannot fail.
         self.0
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, less)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, less)
             .ok();
     }
 

@@ -28,8 +28,7 @@ pub(crate) struct TableKey(u64);
 /// A table and the offset of a block in it.
 pub(crate) type BlockKey = (TableKey, u64);
 
-const MAX_OPEN_FILES: usize = 1_024;
-const TYPICAL_BLOCK_BYTES: u64 = 8 << 10;
+const MAX_OPEN_FILES: u64 = 1_024;
 /// The memory that a cached block needs in addition to its bytes.
 const BLOCK_OVERHEAD: u64 = 128;
 
@@ -52,19 +51,16 @@ pub struct Cache {
 impl Cache {
     /// Creates a cache whose blocks take at most `bytes` of memory.
     pub fn new(bytes: u64) -> Self {
-        let count = usize::try_from(bytes / TYPICAL_BLOCK_BYTES).unwrap_or(usize::MAX);
-        let (hasher, files) = (FixedState::default, MAX_OPEN_FILES);
+        let hasher = FixedState::default;
         Self {
             blocks: Mutex::new(unsync::Cache::with(
-                count,
                 bytes,
                 BySize,
                 hasher(),
                 DefaultLifecycle::default(),
             )),
             files: Mutex::new(unsync::Cache::with(
-                files,
-                files as u64,
+                MAX_OPEN_FILES,
                 UnitWeighter,
                 hasher(),
                 DefaultLifecycle::default(),

@@ -168,7 +168,7 @@ async fn follow(n: usize, env: Environment) {
 async fn keep_querying(home: usize, env: Environment) {
     let mut tick = tokio::time::interval(QUERY_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    for n in home.. {
+    for n in home..=usize::MAX {
         tick.tick().await;
         let via = [QueryTransport::Http, QueryTransport::Grpc][n / TOPICS % 2];
         if let Some(node) = env.nodes.at(home) {

@@ -16,8 +16,7 @@ fn a_diverged_replica_is_detected_through_heartbeats() -> Result<()> {
     let spoils = move |_, _, state: &mut Shard| {
         // Once, after a few entries, apply an entry that is not in the log.
         let count = |n: u32| n.checked_sub(1);
-        if state.begun() && left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, count) == Ok(1)
-        {
+        if state.begun() && left.try_update(Ordering::Relaxed, Ordering::Relaxed, count) == Ok(1) {
             let entry = Entry {
                 running_ms: 0,
                 command: Command::ReserveEpochs(1),

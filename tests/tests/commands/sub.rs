@@ -185,7 +185,7 @@ fn a_subscriber_killed_after_its_first_line_does_not_restart_at_the_latest() -> 
         let long = "x".repeat(4_000);
         let mut last = String::new();
         for _ in 0..40 {
-            last = http::publish(&node.edge, "flow", &long).await?.to_string();
+            last = http::publish(&node.edge, "flow", &long).await?;
         }
         for transport in TRANSPORTS.map(|transport| transport.to_string()) {
             let cursor = dir.path().join(&transport);

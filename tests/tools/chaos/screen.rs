@@ -55,7 +55,7 @@ impl Screen {
         let mut tick = tokio::time::interval(Duration::from_secs(1));
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut read = 0;
-        for second in 0_u64.. {
+        for second in 0..=u64::MAX {
             tick.tick().await;
             for line in events.since(read) {
                 checker.see(&line);

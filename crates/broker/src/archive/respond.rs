@@ -126,7 +126,7 @@ impl Archive {
             };
             let (bytes, key) = (key.len() + value.len(), Bytes::from(key));
             read += bytes;
-            let mut value = Some(value).filter(|_| is_wanted);
+            let mut value = is_wanted.then_some(value);
             if let Some(stored) = value.take_if(|_| request.retained_only && !request.rows) {
                 value = (retention.kept(&key, stored)).inspect_err(|fault| self.note(fault))?;
             }

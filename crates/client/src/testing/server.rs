@@ -47,7 +47,7 @@ impl Server {
         let (listener, url) = listen();
         let accepting = TaskTracker::new().spawn(async move {
             let connections = TaskTracker::new();
-            for number in 0.. {
+            for number in 0..=usize::MAX {
                 let (stream, _) = listener.accept().await.unwrap();
                 connections.spawn(serve(number, stream));
             }
@@ -146,10 +146,6 @@ impl FakeSocket {
         let server = Server::start(move |number, stream| {
             let (script, log) = (script.clone(), log.clone());
             async move {
-                #[expect(
-                    clippy::result_large_err,
-                    reason = "the callback's type is tungstenite's"
-                )]
                 let on_upgrade = |request: &http::Request<()>, response| {
                     let token = request.headers().get("authorization");
                     let token = token.map(|value| value.to_str().unwrap());

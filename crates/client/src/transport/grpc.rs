@@ -26,7 +26,7 @@ pub(super) async fn open(client: PublicClient, wanted: SessionRequest) -> Result
     // In this call a start overrides the cursor, so topics that the cursor may contain get none.
     let resumes = wanted.cursor.is_some();
     let start = |(topic, since)| Start {
-        since: Some(since).filter(|_| !resumes || wanted.fresh.contains(&topic)),
+        since: (!resumes || wanted.fresh.contains(&topic)).then_some(since),
         topic,
         min_position: None,
     };

@@ -71,7 +71,7 @@ impl Growth {
         let less = |logged: u64| Some(logged.saturating_sub(bytes));
         // The closure always returns `Some`, so the update cannot fail.
         self.logged
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, less)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, less)
             .ok();
         self.damaged.store(false, Ordering::Relaxed);
     }

@@ -45,7 +45,7 @@ impl Pressure {
     pub(crate) fn admit(&self, bytes: u64) -> bool {
         let take = |left: u64| (left != UNLIMITED && left > 0).then(|| left.saturating_sub(bytes));
         let order = Ordering::Relaxed;
-        self.allowance.fetch_update(order, order, take) != Err(0)
+        self.allowance.try_update(order, order, take) != Err(0)
     }
 }
 

@@ -129,7 +129,7 @@ impl Handler for State {
             } => self.pattern_attached(serial, id, &pattern, result),
             Msg::Reserved(room) => self.on_reserved(myself, room),
             Msg::Published { id, result } => self.published(id, result),
-            Msg::Closing(done) => self.closing = Some(done).filter(|_| !self.drafts.is_empty()),
+            Msg::Closing(done) => self.closing = (!self.drafts.is_empty()).then_some(done),
             Msg::Lost(sub, why) => self.lost(sub, why),
             Msg::Tick => self.tick(),
             Msg::End(why) => self.end(why),

@@ -46,7 +46,7 @@ enum Failure {
     Refused(Refusal),
     /// Some events were stored, and others were not or may not have been.
     Partial {
-        why: Refusal,
+        why: Box<Refusal>,
         stored: Vec<Value>,
     },
 }

@@ -330,7 +330,7 @@ fn read_after_restore(world: &mut World, failing_shard: Option<u32>) -> Vec<Outp
         if request.after.repaired == 0 {
             page = Matches::pattern_gap(GapReason::DataLoss, restored(request.after.index), 2);
         }
-        let page = Some(page).filter(|_| failing_shard != Some(request.shard.0));
+        let page = (failing_shard != Some(request.shard.0)).then_some(page);
         world.reader.on_page(&world.cursor, page);
     }
     received

@@ -13,8 +13,8 @@ const KEY_BYTES: usize = 32;
 /// Generates a key, and returns it with its digest.
 pub fn new_key(rng: &dyn Rng) -> (String, KeyDigest) {
     let mut bytes = [0; KEY_BYTES];
-    for part in bytes.chunks_exact_mut(8) {
-        part.copy_from_slice(&rng.next_u64().to_be_bytes());
+    for part in bytes.as_chunks_mut().0 {
+        *part = rng.next_u64().to_be_bytes();
     }
     let text = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes));
     let digest = digest_of(&text);

@@ -81,7 +81,10 @@ async fn publish(request: &Request, triggers: &[Trigger], naming: Naming) -> Res
     }
     match summarize(&failures, triggers.len()) {
         Some(why) if stored.is_empty() => Err(why.into()),
-        Some(why) => Err(Failure::Partial { why, stored }),
+        Some(why) => Err(Failure::Partial {
+            why: Box::new(why),
+            stored,
+        }),
         None => Ok(()),
     }
 }

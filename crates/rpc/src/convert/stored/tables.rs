@@ -181,7 +181,7 @@ pub fn encode_row(row: &Row) -> Bytes {
         budget_entry: cuts.budget_entry,
         ephemeral: row.class == Class::Ephemeral,
         own: (row.own != RuleLayer::default()).then(|| row.own.to_wire()),
-        stream: Some(extent.stream.0).filter(|_| extent.stream != row.head.epoch),
+        stream: (extent.stream != row.head.epoch).then_some(extent.stream.0),
         continues: row.continues.to_wire(),
         narrower: row.window.narrower.to_wire(),
         deletions: deletions.collect(),

@@ -125,7 +125,7 @@ impl Cluster {
         }
         self.called.insert((from, to), self.now);
         for (sender, receiver) in [(from, to), (to, from)] {
-            let condition = Some(self.condition(sender)).filter(|_| !self.old.contains(&sender));
+            let condition = (!self.old.contains(&sender)).then_some(self.condition(sender));
             let receiver = self.nodes.get_mut(&receiver).unwrap();
             receiver.heard.insert(sender, condition);
         }

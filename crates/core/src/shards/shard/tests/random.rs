@@ -61,7 +61,7 @@ fn any_command() -> impl Strategy<Value = Command> {
         2 => (1_u64..30, any_layer(), 0_u8..3, 1_u64..9_000).prop_map(|(version, layer, pattern, after)| {
             let mut rules = table(version);
             let pattern = ["t1", "*", ">"][usize::from(pattern)];
-            let after = Some(Duration::from_millis(after)).filter(|_| version % 4 > 0);
+            let after = (version % 4 > 0).then_some(Duration::from_millis(after));
             let layer = PatternRules::new(layer, after);
             assert!(rules.put(pattern.parse().unwrap(), layer));
             Command::SetRules(rules)

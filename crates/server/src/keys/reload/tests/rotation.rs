@@ -149,7 +149,10 @@ async fn an_issuer_is_reached_through_a_proxy_unless_it_is_excluded() {
     let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://anna:pw@{}", proxy.local_addr().unwrap());
     let begin = |no_proxy: &str| {
-        let rules = Matcher::builder().https(url.as_str()).no(no_proxy).build();
+        let rules = Matcher::builder()
+            .https(url.as_str())
+            .no(no_proxy)
+            .build_lossy();
         let direct = TlsConnector::new(Arc::new(TcpConnector));
         let connector = Arc::new(Proxied::new(direct, rules));
         Node::begin_with(&issuer.auth(), Arc::new(RealDisk), connector)
