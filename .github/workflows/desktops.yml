@@ -45,9 +45,6 @@ jobs:
       - uses: ./.github/actions/setup
         with:
           cache: ${{ inputs.profile }}-${{ matrix.target }}
-      - uses: actions/setup-python@v5
-        with:
-          python-version: "3.12"
       - run: |
           cargo build --locked --profile "$PROFILE" --target "$TARGET" -p fanfare-cli
           mkdir -p "binaries/$TARGET"

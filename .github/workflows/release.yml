@@ -107,7 +107,7 @@ jobs:
       - if: matrix.to == 'npm'
         uses: actions/setup-node@v4
         with:
-          node-version: 24
+          node-version: 26
       - name: Publish as a trusted publisher, which needs npm 11.5.1
         if: matrix.to == 'npm'
         run: |

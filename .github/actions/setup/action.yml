@@ -17,7 +17,18 @@ runs:
         shared-key: ${{ inputs.cache }}
     - uses: actions/setup-node@v4
       with:
-        node-version: 22
+        node-version: 26
+    - uses: actions/setup-python@v5
+      with:
+        python-version-file: .python-version
+    - uses: actions/setup-go@v5
+      with:
+        go-version-file: tests/porcupine/go.mod
+        cache: false
+    - uses: actions/setup-java@v4
+      with:
+        distribution: temurin
+        java-version: 25
     - name: Use the runner's Chrome, since Ubuntu ships Chromium only as a snap
       if: runner.os == 'Linux'
       run: echo "CHROMIUM=$(command -v google-chrome)" >>"$GITHUB_ENV"
