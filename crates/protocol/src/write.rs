@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use fanfare_types::position::Position;
 use jiff::Timestamp;
 use jiff::fmt::temporal::DateTimePrinter;
-use serde_json::value::RawValue;
+use serde::de::IgnoredAny;
 
 use crate::limit::JSON_DEPTH;
 use crate::spelling::{Named, Spelled};
@@ -206,7 +206,7 @@ pub(crate) fn read_base64(text: &str) -> Option<Vec<u8>> {
 
 /// Returns true if `payload` is one JSON value in UTF-8, with at most [`JSON_DEPTH`] levels.
 pub fn is_json(payload: &[u8]) -> bool {
-    serde_json::from_slice::<&RawValue>(payload).is_ok()
+    str::from_utf8(payload).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok())
         && depth_exceeded(payload, JSON_DEPTH).is_none()
 }
 

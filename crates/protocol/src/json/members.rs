@@ -6,10 +6,10 @@ use std::str::FromStr;
 
 use fanfare_types::receipt::Refusal;
 use serde::Deserialize;
-use serde::de::{DeserializeSeed, MapAccess, Visitor};
-use serde_json::value::RawValue;
+use serde::de::Visitor;
 
 use super::fault::strip_bom;
+use super::scanner::Scanner;
 use crate::field::{clip, refused};
 use crate::spelling::{Named, Spelled};
 
@@ -70,10 +70,17 @@ impl<'a> Members<'a> {
 
     fn parse(json: &'a [u8], limit: usize) -> (Self, bool) {
         let mut members = Self::default();
-        let mut source = serde_json::Deserializer::from_slice(strip_bom(json));
-        let read = Object(&mut members, limit).deserialize(&mut source);
-        let whole = read.and_then(|()| source.end()).is_ok();
-        (members, whole)
+        let read = Scanner(strip_bom(json)).read_all(*b"{}", |scanner| {
+            let BorrowedText(name) = scanner.parse()?;
+            scanner.take(b':')?;
+            let value = scanner.value()?;
+            if members.rows.iter().any(|(have, _)| *have == name) {
+                members.repeated.get_or_insert(name.into_owned());
+                return Some(());
+            }
+            (members.rows.len() < limit).then(|| members.rows.push((name, value)))
+        });
+        (members, read.is_some())
     }
 
     /// Takes the raw JSON of a member.
@@ -181,8 +188,10 @@ impl<'a> Members<'a> {
         name: &'static str,
     ) -> Result<Option<Vec<&'a str>>, InvalidMember> {
         self.take(name, "an array", |raw| {
-            let rows: Vec<&'a RawValue> = serde_json::from_str(raw).ok()?;
-            Some(rows.into_iter().map(RawValue::get).collect())
+            let mut rows = Vec::new();
+            let push = |scanner: &mut Scanner<'a>| scanner.value().map(|row| rows.push(row));
+            Scanner(raw.as_bytes()).read_all(*b"[]", push)?;
+            Some(rows)
         })
     }
 
@@ -253,41 +262,6 @@ impl<'de> Deserialize<'de> for UncheckedString {
         }
 
         deserializer.deserialize_bytes(Text)
-    }
-}
-
-/// Collects the members of an object, up to a limit.
-struct Object<'m, 'a>(&'m mut Members<'a>, usize);
-
-impl<'de> DeserializeSeed<'de> for Object<'_, 'de> {
-    type Value = ();
-
-    fn deserialize<D: serde::Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
-        deserializer.deserialize_map(self)
-    }
-}
-
-impl<'de> Visitor<'de> for Object<'_, 'de> {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a JSON object")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-        let Self(members, limit) = self;
-        while let Some(name) = map.next_key::<BorrowedText<'de>>()? {
-            let value: &'de RawValue = map.next_value()?;
-            if members.rows.iter().any(|(have, _)| *have == name.0) {
-                members.repeated.get_or_insert(name.0.into_owned());
-                continue;
-            }
-            if members.rows.len() == limit {
-                return Err(serde::de::Error::custom("too many members"));
-            }
-            members.rows.push((name.0, value.get()));
-        }
-        Ok(())
     }
 }
 

@@ -10,6 +10,7 @@ mod item;
 mod members;
 pub mod note;
 pub mod problem;
+mod scanner;
 pub mod server_frame;
 pub mod time;
 

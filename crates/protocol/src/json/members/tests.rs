@@ -72,3 +72,29 @@ fn other_json_values_are_not_objects() {
     let wide: String = (0..600).map(|n| format!(",\"m{n}\":0")).collect();
     assert!(Members::read(format!("{{{}}}", &wide[1..]).as_bytes()).is_none());
 }
+
+#[test]
+fn a_value_may_have_the_member_name_that_serde_json_reserves() {
+    let data = r#"{"$serde_json::private::RawValue":1}"#;
+    assert!(crate::write::is_json(data.as_bytes()));
+    let frame = format!(r#"{{"data":{data},"list":[ {data} ]}}"#);
+    let mut members = Members::read(frame.as_bytes()).unwrap();
+    assert_eq!(members.raw("data"), Some(data));
+    assert_eq!(members.array("list").unwrap().unwrap(), [data]);
+}
+
+#[test]
+fn an_edited_object_is_accepted_exactly_if_serde_json_accepts_it() {
+    let object = br#" {"a" : 1.5 , "b":[true, {}],"c":"x\n","d":null} "#;
+    let marks = b" \t\n\x0c,:\"{}[]1x\xff";
+    for at in 0..object.len() {
+        let (before, after) = object.split_at(at);
+        let insertions = marks.map(|mark| [before, &[mark], after].concat());
+        let cuts = [before.to_vec(), [before, &after[1..]].concat()];
+        for json in insertions.iter().chain(&cuts) {
+            let expected = serde_json::from_slice::<serde_json::Map<_, _>>(json).is_ok();
+            let shown = json.escape_ascii();
+            assert_eq!(Members::read(json).is_some(), expected, "{shown}");
+        }
+    }
+}
