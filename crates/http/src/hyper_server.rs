@@ -62,7 +62,7 @@ pub(crate) async fn serve(
     let mut serving = pin!(async {
         let detected = tokio::select! { biased;
             detected = detect(stream.clone(), buffered) => detected?,
-            () = due() => return Ok(()),
+            () = due() => return Err("no request has arrived".into()),
         };
         match detected {
             Detected::Http1(stream) => {

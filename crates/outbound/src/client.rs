@@ -171,7 +171,8 @@ impl Client {
     fn header_map(&self, headers: &[(&'static str, &str)]) -> Result<HeaderMap, Error> {
         let mut map = HeaderMap::with_capacity(headers.len() + 3);
         for &(name, text) in headers {
-            let mut value = HeaderValue::from_str(text).map_err(|_| Error::Header(name))?;
+            let mut value =
+                HeaderValue::from_bytes(text.as_bytes()).map_err(|_| Error::Header(name))?;
             // This also keeps the value out of the small HPACK table of APNs, as Apple asks.
             value.set_sensitive(name == AUTHORIZATION || name.starts_with("apns-"));
             map.append(name, value);

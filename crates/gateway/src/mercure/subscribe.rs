@@ -76,7 +76,9 @@ pub(super) async fn subscribe(hub: &Arc<Hub>, call: &Call) -> Result<Response, F
         const { HeaderValue::from_static("private, no-store, no-transform") },
     );
     if let Some(id) = id {
-        let given = HeaderValue::from_str(&id).ok().filter(|_| recovered);
+        let given = HeaderValue::from_bytes(id.as_bytes())
+            .ok()
+            .filter(|_| recovered);
         let value = given.unwrap_or(HeaderValue::from_static(EARLIEST));
         headers.insert("last-event-id", value.clone());
         headers.insert("mercure-last-event-id", value);

@@ -156,6 +156,10 @@ async fn a_publishers_id_is_found_beyond_the_first_page_in_either_encoding() {
             "missed"
         );
     }
+    let request = Request::get(format!("{HUB_PATH}?topic=a&lastEventID=%C3%A9"));
+    let response = call(&fixture.router, request, "").await;
+    assert_eq!(response.headers()["last-event-id"], "é");
+    drop(response);
     fixture.close().await;
 }
 

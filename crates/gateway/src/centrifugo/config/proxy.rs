@@ -140,7 +140,8 @@ impl ProxyConfig {
 
 fn parse_header(line: &str) -> Option<(HeaderName, HeaderValue)> {
     let (name, value) = line.split_once(':')?;
-    Some((name.parse().ok()?, value.trim().parse().ok()?))
+    let value = HeaderValue::from_bytes(value.trim().as_bytes()).ok()?;
+    Some((name.parse().ok()?, value))
 }
 
 /// Returns the headers of a list that can be passed on.

@@ -132,7 +132,7 @@ impl Caller {
             let mut sent = request.headers.iter();
             if let Some((_, text)) = sent.find(|(key, _)| key.eq_ignore_ascii_case(name.as_str()))
                 && text.len() <= MAX_EMULATED_HEADER
-                && let Ok(value) = HeaderValue::from_str(text)
+                && let Ok(value) = HeaderValue::from_bytes(text.as_bytes())
             {
                 self.headers.entry(name).or_insert(value);
             }

@@ -113,7 +113,7 @@ async fn the_connect_proxy_gets_the_listed_headers_and_names_the_user() {
     let (fixture, calls) = start(json!({
         "headers": ["Cookie", "X-Key", "Upgrade"],
         "emulated_headers": ["X-Device", "X-Key"],
-        "static_headers": "X-Key: ours",
+        "static_headers": "X-Key: nôtre",
         "include_meta": true,
     }))
     .await;
@@ -122,12 +122,16 @@ async fn the_connect_proxy_gets_the_listed_headers_and_names_the_user() {
     let mut request = granting(
         &json!({"user": "anna", "data": 1, "meta": 2, "channels": ["news"], "info": null}),
     );
-    request["headers"] = json!({"X-Device": "phone", "x-key": "theirs", "Cookie": "id=8"});
+    request["headers"] = json!({"X-Device": "téléphone", "x-key": "theirs", "Cookie": "id=8"});
     let reply = client.call("connect", request).await;
     assert_eq!(reply["data"], 1);
     assert_eq!(reply["subs"]["news"]["recoverable"], true);
     let (headers, body) = last(&calls);
-    for (name, value) in [("cookie", "id=7"), ("x-key", "ours"), ("x-device", "phone")] {
+    for (name, value) in [
+        ("cookie", "id=7"),
+        ("x-key", "nôtre"),
+        ("x-device", "téléphone"),
+    ] {
         assert_eq!(Vec::from_iter(headers.get_all(name)), [value]);
     }
     assert!(!headers.contains_key("x-other") && !headers.contains_key("upgrade"));
