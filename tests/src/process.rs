@@ -33,12 +33,12 @@ fn build() -> Result<PathBuf> {
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
         .context("no workspace")?;
-    // This executable is in TARGET/PROFILE, or in TARGET/PROFILE/deps if it is a test.
+    // This executable is in TARGET/PROFILE, which Cargo locks, or somewhere below if it is a test.
     let own = std::env::current_exe()?;
     let mut parents = own.ancestors().skip(1);
     let target = parents
-        .find(|dir| !dir.ends_with("deps"))
-        .context("no target dir")?;
+        .find(|dir| dir.join(".cargo-lock").exists())
+        .context("this program is not in Cargo's build directory: set FANFARE_BIN")?;
     let profile = target.file_name().context("no profile")?;
     let mut cargo = Command::new(env!("CARGO"));
     cargo
