@@ -56,7 +56,8 @@ export function newScheduler(turn, after, onError) {
       expected = active ? Math.min(next, now + TICK_INTERVAL) : Infinity;
       next = Math.min(next, expected);
       if (stopped || next === Infinity) return;
-      timer = setTimeout(run, Math.min(Math.ceil(next - now), 1e9));
+      // A slow turn may have passed that time, and Node prints a warning for a negative delay.
+      timer = setTimeout(run, Math.min(Math.max(0, Math.ceil(next - now)), 1e9));
       // An idle client must not keep a Node process alive.
       if (!active) timer.unref?.();
     } catch (error) {

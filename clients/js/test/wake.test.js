@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { mock, test } from "node:test";
 import { poll } from "../src/poll.js";
+import { newScheduler } from "../src/scheduler.js";
 import { pass, scripted, settle, stopTime } from "./scripted.js";
 
 stopTime();
@@ -86,4 +87,17 @@ test("a short poll that hangs is repeated, and tells the age of its member's dat
   await pass(18_000);
   stop();
   assert.deepEqual(urls.map(({ searchParams }) => searchParams.get("data_age_ms") > 15_000), [false, true]);
+});
+
+test("a turn that outlasts its next deadline sets no negative timer, of which Node would warn", async (t) => {
+  function slowTurn() {
+    scheduler.due(performance.now() + 1);
+    mock.timers.tick(10);
+    return true;
+  }
+  const scheduler = newScheduler(slowTurn, () => {}, assert.ifError), timers = t.mock.method(globalThis, "setTimeout");
+  scheduler.soon();
+  await settle();
+  scheduler.stop();
+  assert.deepEqual(timers.mock.calls.map(({ arguments: [, delay] }) => delay), [0]);
 });
