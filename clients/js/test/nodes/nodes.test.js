@@ -116,7 +116,7 @@ test("where WebSocket is blocked it uses an event stream, and comes back when it
 });
 
 test(`${CUTS} forced reconnects at 100 messages a second: nothing lost, doubled or out of order`, async () => {
-  const ways = await Promise.all(cluster.edges.map(relay)), urls = ways.map(({ url }) => url);
+  const ways = await Promise.all(cluster.edges.map((url) => relay(url))), urls = ways.map(({ url }) => url);
   const publisher = connect(urls.slice().reverse(), { WebSocket }), failures = [];
   const readers = ["ws", "sse", "poll"].map((via) => {
     const client = connect(urls, { WebSocket, transports: [via] });
