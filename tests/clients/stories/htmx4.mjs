@@ -3,8 +3,8 @@ import { COUNT, page, polling, settles } from "../lib/htmx.mjs";
 import { leaves } from "../lib/faults.mjs";
 import { until } from "../lib/until.mjs";
 
-const SCRIPT = `<script src="https://cdn.jsdelivr.net/npm/htmx.org@4.0.1/dist/htmx.min.js"></script>`;
-const SSE = `${SCRIPT}<script src="https://cdn.jsdelivr.net/npm/htmx.org@4.0.1/dist/ext/hx-sse.min.js"></script>`;
+const SCRIPT = `<script src="https://cdn.jsdelivr.net/npm/htmx.org@4.0.2/dist/htmx.min.js"></script>`;
+const SSE = `${SCRIPT}<script src="https://cdn.jsdelivr.net/npm/htmx.org@4.0.2/dist/ext/hx-sse.min.js"></script>`;
 
 export const stories = {
   ...polling("htmx 4", SCRIPT),

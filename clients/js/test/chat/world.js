@@ -2,10 +2,10 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Chat as Chat6 } from "@ai-sdk/react";
-import { AbstractChat as AbstractChat6 } from "ai";
-import { AbstractChat as AbstractChat7 } from "ai-7";
-import { Chat as Chat7 } from "ai-7-react";
+import { Chat as Chat6 } from "ai-6-react";
+import { AbstractChat as AbstractChat6 } from "ai-6";
+import { AbstractChat as AbstractChat7 } from "ai";
+import { Chat as Chat7 } from "@ai-sdk/react";
 import { createChatRoutes, createChatTransport, replyInChat, updateChat } from "../../src/ai.js";
 import { connect } from "../../src/index.js";
 import { fakeServer } from "../../src/testing.js";

@@ -10,7 +10,7 @@ import { blocksOf } from "./node.js";
 import { bundledPage, open } from "./site.js";
 
 export const blocks = Object.fromEntries(blocksOf("docs/ai.md").map(({ label, code }) => [label, code]));
-export const SDKS = [{ version: 6, ai: "ai", react: "@ai-sdk/react" }, { version: 7, ai: "ai-7", react: "ai-7-react" }];
+export const SDKS = [{ version: 6, ai: "ai-6", react: "ai-6-react" }, { version: 7, ai: "ai", react: "@ai-sdk/react" }];
 
 export function chatPage(sdk) {
   const [imports, hooks] = blocks["jsx chat.jsx"].split("\n\n"), [moreImports, paging] = blocks["jsx older.jsx"].split("\n\n");
