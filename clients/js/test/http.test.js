@@ -25,6 +25,16 @@ test("an event stream brings what a WebSocket would, in pieces of any size", asy
   assert.deepEqual(got.map(([position]) => position), ["7-5"]);
 });
 
+test("without a global WebSocket, as in Node 20, it begins with an event stream", async (t) => {
+  const original = Object.getOwnPropertyDescriptor(globalThis, "WebSocket");
+  delete globalThis.WebSocket;
+  t.after(() => original && Object.defineProperty(globalThis, "WebSocket", original));
+  const { client, requests } = scripted({ WebSocket: undefined });
+  client.subscribe("news", () => {});
+  await settle();
+  assert.deepEqual(requests.map(path), ["/v1/sse?topic=news&from=latest&heartbeat=15"]);
+});
+
 test("another topic opens a new stream, from the positions reached", async () => {
   const { client, requests } = scripted({ transports: ["sse"] });
   const got = [];

@@ -5,7 +5,6 @@ import { test } from "node:test";
 import { members, who } from "../src/presence.js";
 import { tabs } from "../src/tabs.js";
 import { fakeServer } from "../src/testing.js";
-import "./locks.js";
 import { eventually, session } from "./users.js";
 
 let browsers = 0;

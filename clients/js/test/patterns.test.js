@@ -6,7 +6,6 @@ import { feed } from "../src/feed.js";
 import { poll } from "../src/poll.js";
 import { tabs } from "../src/tabs.js";
 import { fakeServer } from "../src/testing.js";
-import "./locks.js";
 import { scripted, settle } from "./scripted.js";
 import { eventually, session } from "./users.js";
 

@@ -9,7 +9,6 @@ import { foldMembers, join, members, who } from "../src/presence.js";
 import { tabs } from "../src/tabs.js";
 import { fakeServer } from "../src/testing.js";
 import { grant } from "../src/token.js";
-import "./locks.js";
 
 const until = (what, ready) => wait(what, ready, 10_000);
 const ids = (some) => some.map(({ id }) => id).join(" ");

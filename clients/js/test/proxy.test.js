@@ -5,7 +5,6 @@ import { test } from "node:test";
 import { connect } from "../src/index.js";
 import { tabs } from "../src/tabs.js";
 import { fakeServer } from "../src/testing.js";
-import "./locks.js";
 
 /** This fits in a message, but JSON doubles its size. */
 const LARGE = "\n".repeat(60_000);

@@ -7,7 +7,6 @@ import { state } from "../src/state.js";
 import { tabs } from "../src/tabs.js";
 import { fakeServer } from "../src/testing.js";
 import { link } from "./link.js";
-import "./locks.js";
 import { pass, scripted, settle, stopTime } from "./scripted.js";
 import { TRANSPORTS } from "./suite/support.js";
 

@@ -7,7 +7,6 @@ import { connect } from "../src/index.js";
 import { join } from "../src/presence.js";
 import { tabs } from "../src/tabs.js";
 import { fakeServer } from "../src/testing.js";
-import "./locks.js";
 import { jwt } from "./scripted.js";
 import { eventually, session } from "./users.js";
 

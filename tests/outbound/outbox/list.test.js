@@ -7,7 +7,6 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { isDeepStrictEqual } from "node:util";
-import { WebSocket } from "ws";
 import { BACKEND, SECRET } from "../../browser/console/nodes.js";
 import { until } from "../../launcher/process.js";
 import { startWithTables } from "./node.js";
@@ -41,9 +40,6 @@ const WRITERS = String.raw`\set kind random(1, 12)
     COMMIT;
   \endif
 `;
-
-// Node.js 20 has none of its own.
-globalThis.WebSocket ??= WebSocket;
 
 const blocks = (language) => Array.from(GUIDE.matchAll(new RegExp(`^\`\`\`${language}\\n(.*?)^\`\`\``, "gms")), ([, code]) => code);
 

@@ -5,7 +5,6 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import WebSocket from "ws";
 import { startDev } from "../../../../tests/launcher/dev.js";
 import { admin } from "../../src/admin.js";
 import { connect } from "../../src/index.js";
@@ -25,7 +24,7 @@ before(async () => {
   cluster = await startDev({ nodes: 1 });
   site = await serve([], { blank: () => "<!doctype html>" });
   browser = await launch();
-  backend = connect(cluster.edges[0], { WebSocket });
+  backend = connect(cluster.edges[0]);
   await admin(backend).setRule("fleet", { state: "shared", value_age: "30s", retain_count: 20_000, retain_bytes: "8MiB" });
   await admin(backend).setRule("cursors.*", { state: "shared" });
 });

@@ -2,14 +2,12 @@
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
-import WebSocket from "ws";
 import { startDev } from "../../../../tests/launcher/dev.js";
 import { until } from "../../../../tests/launcher/process.js";
 import { connect } from "../../src/index.js";
 import { poll } from "../../src/poll.js";
 import { foldMembers, join, members, who } from "../../src/presence.js";
 import { tabs } from "../../src/tabs.js";
-import "../locks.js";
 
 let cluster;
 before(async () => (cluster = await startDev()));
@@ -20,7 +18,7 @@ const ids = (some) => some.map(({ id }) => id).sort().join(" ");
 
 /** A client that tries the node with this index first. */
 function client(t, via, first = 0, more = {}) {
-  const made = connect([...cluster.edges.slice(first), ...cluster.edges.slice(0, first)], { WebSocket, transports: [via], ...more });
+  const made = connect([...cluster.edges.slice(first), ...cluster.edges.slice(0, first)], { transports: [via], ...more });
   t.after(() => made.close());
   return made;
 }

@@ -1,6 +1,5 @@
 // One process of the backend in docs/ai.md. Its model says the words that the test sends, and reports when it is aborted.
 
-import WebSocket from "ws";
 import { connect } from "../../src/index.js";
 import { grant } from "../../src/token.js";
 import { databaseIn } from "./ai-database.js";
@@ -42,7 +41,7 @@ process.on("message", ({ say, call, finish }) => {
 process.on("disconnect", () => process.exit());
 
 const topics = ["run.>", "ai.*"], token = () => grant(SECRET, "backend", { publish: topics, subscribe: topics, delete: topics });
-globalThis.setup = { model, tools, db: databaseIn(file), isOwner: () => true, fanfare: connect(nodes, { token, WebSocket }) };
+globalThis.setup = { model, tools, db: databaseIn(file), isOwner: () => true, fanfare: connect(nodes, { token }) };
 
 const asModule = (code) => `data:text/javascript,${encodeURIComponent(code).replaceAll("'", "%27")}`;
 /** Returns the address of a block of the guide, or of a module that one imports. */

@@ -2,7 +2,6 @@
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
-import WebSocket from "ws";
 import { feed } from "../../src/feed.js";
 import { connect } from "../../src/index.js";
 import { grant } from "../../src/token.js";
@@ -21,7 +20,7 @@ before(async () => {
 after(() => cluster?.stop());
 
 function open(t, via, rights = ALL, url = cluster.edges) {
-  const client = connect(url, { WebSocket, transports: [via], token: () => grant(SECRET, "anna", rights) });
+  const client = connect(url, { transports: [via], token: () => grant(SECRET, "anna", rights) });
   t.after(() => client.close());
   return client;
 }

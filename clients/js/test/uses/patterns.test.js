@@ -2,11 +2,9 @@
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
-import WebSocket from "ws";
 import { tabs } from "../../src/tabs.js";
 import { connect } from "../../src/index.js";
 import { grant } from "../../src/token.js";
-import "../locks.js";
 import { relay } from "../nodes/relay.js";
 import { eventually } from "../users.js";
 import { SECRET, startClosed } from "./closed.js";
@@ -17,7 +15,7 @@ after(() => cluster?.stop());
 
 /** A client whose tokens all differ. */
 function open(t, url, options) {
-  const client = connect(url, { WebSocket, token: () => grant(SECRET, "anna", { subscribe: [">"], publish: [">"] }, 900 + ++tokens), ...options });
+  const client = connect(url, { token: () => grant(SECRET, "anna", { subscribe: [">"], publish: [">"] }, 900 + ++tokens), ...options });
   t.after(() => client.close());
   return client;
 }

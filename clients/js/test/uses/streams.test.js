@@ -1,6 +1,5 @@
 // The shared suite, against a real node.
 
-import WebSocket from "ws";
 import { suite } from "../suite/index.js";
 import { startClosed } from "./closed.js";
 
