@@ -46,7 +46,7 @@ jobs:
           - name: platforms
             run: rustup component add rust-src && .ci/platforms
           - name: fuzzing
-            run: rustup toolchain install nightly --profile minimal && cargo install --locked cargo-fuzz && .ci/fuzz
+            run: cargo install --locked cargo-fuzz && .ci/fuzz
     steps:
       - uses: actions/checkout@v4
         with:
