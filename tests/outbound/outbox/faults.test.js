@@ -8,10 +8,11 @@ import { BLOCKED, blockDeletes, insert, payloads, retainAll, startShop, status }
 
 const postgres = await Postgres.create();
 const database = await postgres.database("shop");
+await database.sql("ALTER ROLE fanfare SET default_transaction_isolation = serializable; ALTER ROLE fanfare SET synchronous_commit = off");
+// Each round that fails without the tables would shrink the next one, and the first test needs a round of 50 rows.
+await database.createTables();
 const cluster = await startCluster({ env: { FANFARE_OUTBOX__URL: database.url("sslmode=disable", await postgres.startPooler()) } });
 test.after(() => postgres.stop());
-await database.sql("ALTER ROLE fanfare SET default_transaction_isolation = serializable; ALTER ROLE fanfare SET synchronous_commit = off");
-await database.createTables();
 await retainAll(cluster, "--dedup-age=1s");
 
 /** Keeps a deletion that is waiting from succeeding after its node has gone. */
