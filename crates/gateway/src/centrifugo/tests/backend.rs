@@ -24,6 +24,16 @@ async fn only_wrong_keys_count_against_their_address_and_then_a_short_key_waits_
     fixture.close().await;
 }
 
+/// This guards the limit on the version of serde_json in `Cargo.toml`.
+#[tokio::test(start_paused = true)]
+async fn data_may_have_the_member_name_that_serde_json_reserves() {
+    let fixture = start().await;
+    let data = json!({"$serde_json::private::RawValue": 1});
+    api(&fixture, "publish", json!({"channel": "a", "data": data})).await;
+    assert_eq!(fixture.cluster.placed("a"), [data.to_string()]);
+    fixture.close().await;
+}
+
 #[tokio::test]
 async fn a_node_that_is_starting_responds_with_503_in_either_error_mode() {
     let (config, edge) = (GatewayConfig::default(), EdgeConfig::default());
