@@ -2,7 +2,7 @@
 
   .ci/peers                  measures all scenarios, and updates docs/performance.md and docs/contributing/figures.md
   .ci/peers cluster          the same for three nodes, and for the one-node figures of the charts
-  .ci/peers delayed          three nodes with a round trip of 2 ms and syncs of 3 ms; its tables are only printed
+  .ci/peers delayed          three nodes with a round trip of 2 ms and syncs of 3 ms; updates both pages
   .ci/peers centrifugo       compares with Centrifugo, which no other form does; it has its own --help
   .ci/peers --redraw         draws docs/performance.md again from tests/peers/results.json, which those two save
   .ci/peers poll-64          measures one scenario on one node, and prints its row
@@ -194,6 +194,8 @@ def main() -> None:
         if set(performance.CELLS) <= set(chosen):
             performance.save(tables.caption(tables.measured_versions(setup, cells), runs.values()), results)
             performance.draw()
+        if set(delayed.CELLS) <= set(results):
+            delayed.write(setup, results)
         # A row of which a ratio needed only some cells must not replace the complete one.
         complete = {name for name in TITLES if set(cells_of(name)) <= set(chosen)}
         tables.write(setup, results, complete)

@@ -97,9 +97,8 @@ SCENARIOS = {
     # At this rate a message rarely waits for the sync of an earlier one, so its latency can approach the minimum.
     "delayed-rate-100": Scenario("with delays, 100 messages a second: p50, p99", f"{TOPICS} --rate 100 --msgs 500",
                                  (FANFARE, JETSTREAM, JETSTREAM_SYNC), new_cluster=True, has_delays=True),
-    # JetStream that always syncs does not reach this rate.
     "delayed-rate-1000": Scenario("with delays, 1,000 messages a second: p50, p99", f"{TOPICS} --rate 1000 --msgs 4000",
-                                  (FANFARE, JETSTREAM), has_delays=True),
+                                  (FANFARE, JETSTREAM, JETSTREAM_SYNC), has_delays=True),
     "delayed-backend": Scenario("with delays, messages a second: 1 KiB, from 32 workers", f"{WORKERS} --secs 4",
                                 (FANFARE, JETSTREAM, JETSTREAM_SYNC), publisher="fanfare-http", new_cluster=True,
                                 has_delays=True),
