@@ -1,5 +1,6 @@
 // Permissions that change while a page is open: 100 clients in React, over all transports, on three nodes with tokens.
-// The tests are one story, in order.
+// The tests are one story, in order. Run them alone: all clients share the page's thread, and if that gets too little
+// CPU time, their connections and pings time out, and the retries keep it busy.
 /* global clients, openRoom */
 
 import assert from "node:assert/strict";
@@ -61,8 +62,15 @@ async function revokeAll() {
 /** Waits until every user of a page has a room in this state, with exactly the messages 1 to `count`. */
 async function shows({ page }, room, state, count = published[room]) {
   const expected = `${state}: ${Array.from({ length: count }, (_, index) => index + 1).join(" ")}`;
-  const look = () => page.locator(`[data-topic=${room}]`).evaluateAll((cells) => [...new Set(cells.map((cell) => `${cell.dataset.state}: ${cell.textContent}`))]);
-  await until(room, async () => String(await look()) === expected).catch(async () => assert.deepEqual(await look(), [expected]));
+  // A locator would search the whole page each time, on the thread that the clients need.
+  const look = () => page.evaluate((room) => {
+    const cells = document.querySelectorAll(`[data-topic=${room}]`);
+    return [...new Set(Array.from(cells, (cell) => `${cell.dataset.state}: ${cell.textContent}`))];
+  }, room);
+  await until(room, async () => String(await look()) === expected).catch(async (cause) => {
+    const states = await page.evaluate(() => [...new Set(clients.map(({ status }) => `${status.state} ${status.why?.code ?? ""}`))]);
+    throw new Error(`expected "${expected}", found ${JSON.stringify(await look())}; the clients are ${states}`, { cause });
+  });
 }
 
 /** Refusals and failed requests are logged. Nothing else may be, least of all an uncaught exception. */
