@@ -148,7 +148,8 @@ pub(crate) fn identify(flow: &Flow) {
 /// client's.
 pub(super) fn end_request() {
     with(|label| {
-        (label.class, label.flow) = (Class::Handshake, Flow::new(None, label.peer));
+        label.flow = Flow::new(None, label.peer).on_open_connection(Some(label.class));
+        label.class = Class::Handshake;
         (label.urgent_turns, label.waited_ms, label.unpaced_since) = (0, 0, None);
     });
 }

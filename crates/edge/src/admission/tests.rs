@@ -1,10 +1,13 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use fanfare_host::Tasks;
+use fanfare_host::{TaskOrigin, Tasks};
+use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, yield_now};
 
 use super::*;
 use crate::testing::admission_queue;
+
+const PROXY: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
 /// A clock that advances by a millisecond for each step of work.
 #[derive(Default)]
@@ -71,6 +74,40 @@ impl Node {
     fn flood(&self) -> Vec<JoinHandle<()>> {
         (0..500).map(|_| self.client("noisy")).collect()
     }
+
+    /// Spawns the task of a new connection from [`PROXY`].
+    fn connect(&self, work: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+        let origin = TaskOrigin::Connection(PROXY);
+        (self.tasks).spawn(self.queue.client_tasks().wrap(origin, work.boxed()))
+    }
+
+    /// Opens 500 connections from [`PROXY`], whose handshakes take one step each.
+    fn storm(&self) {
+        for _ in 0..500 {
+            let steps = self.steps.clone();
+            self.connect(async move { _ = steps.0.fetch_add(1, Relaxed) });
+        }
+    }
+
+    /// Opens a connection from [`PROXY`], and serves a request of this class on it. Returns a function
+    /// that sends the next request, and says when the node has read it, which takes one step.
+    async fn keep_alive(&self, class: Class) -> impl FnOnce() -> oneshot::Receiver<u64> + use<> {
+        let (steps, hooks) = (self.steps.clone(), self.queue.client_tasks());
+        let (respond, response) = oneshot::channel();
+        let (send_head, head) = oneshot::channel::<oneshot::Sender<u64>>();
+        self.connect(async move {
+            set_class(class);
+            hooks.end_request();
+            respond.send(()).unwrap();
+            _ = head.await.unwrap().send(steps.0.fetch_add(1, Relaxed));
+        });
+        response.await.unwrap();
+        move || {
+            let (report, read_at) = oneshot::channel();
+            send_head.send(report).unwrap();
+            read_at
+        }
+    }
 }
 
 #[tokio::test]
@@ -133,8 +170,8 @@ async fn new_sessions_behind_a_proxy_do_not_wait_for_the_reads_of_all_users() {
 async fn a_request_does_not_wait_in_the_flow_of_the_previous_one_on_its_connection() {
     let node = Node::start();
     let (tasks, steps) = (node.queue.client_tasks(), node.steps.clone());
-    let (send_head, head) = tokio::sync::oneshot::channel();
-    let origin = fanfare_host::TaskOrigin::Connection([127, 0, 0, 1].into());
+    let (send_head, head) = oneshot::channel();
+    let origin = TaskOrigin::Connection(PROXY);
     let hooks = tasks.clone();
     let connection = async move {
         identify(&Flow::new(Some(&"noisy".into()), None));
@@ -148,6 +185,45 @@ async fn a_request_does_not_wait_in_the_flow_of_the_previous_one_on_its_connecti
     node.client("quiet").await.unwrap();
     send_head.send(node.steps.wall_ms()).unwrap();
     connection.await.unwrap();
+}
+
+#[tokio::test]
+async fn a_request_on_an_open_connection_passes_a_storm_from_the_same_address() {
+    let node = Node::start();
+    let publish = node.keep_alive(Class::Publish).await;
+    node.storm();
+    let read_at = publish();
+    node.storm();
+    let read_at = read_at.await.unwrap();
+    assert!(read_at < 100, "{read_at}");
+}
+
+#[tokio::test]
+async fn a_publishers_next_request_passes_the_polls_from_the_same_address() {
+    let node = Node::start();
+    let mut connections = Vec::new();
+    for class in [[Class::Live; 500], [Class::Live; 500]].join(&Class::Publish) {
+        connections.push(node.keep_alive(class).await);
+    }
+    let mut read_at = Vec::from_iter(connections.into_iter().map(|send| send()));
+    let read_at = read_at.swap_remove(500).await.unwrap();
+    assert!(read_at < 100, "{read_at}");
+}
+
+#[tokio::test]
+async fn a_stream_passes_a_storm_from_the_same_address() {
+    let node = Node::start();
+    let (steps, hooks) = (node.steps.clone(), node.queue.client_tasks());
+    let (send_stream, stream) = oneshot::channel();
+    node.connect(async move {
+        let call = async move { assert!(steps.wall_ms() < 100, "{}", steps.wall_ms()) };
+        _ = send_stream.send(hooks.wrap(TaskOrigin::Stream, call.boxed()));
+    });
+    let stream = stream.await.unwrap();
+    node.storm();
+    let call = node.tasks.spawn(stream);
+    node.storm();
+    call.await.unwrap();
 }
 
 #[tokio::test]

@@ -178,7 +178,7 @@ impl AdmissionQueue {
                 TaskOrigin::Stream => {
                     // The connection's task only moves bytes from now on, possibly for many users.
                     current::set_class(Class::Live);
-                    Label::new(Class::Handshake, current::flow())
+                    Label::new(Class::Handshake, current::flow().on_open_connection(None))
                 }
                 TaskOrigin::Spawner => Label::inherited(),
             };

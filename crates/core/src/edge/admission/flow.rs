@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+use super::Class;
 use crate::credential::is_api_key;
 use crate::injected::bug;
 
@@ -121,6 +122,20 @@ impl Flow {
             tenant: tenant.unwrap_or_else(|| TenantId::of(prefix)),
             source: self.source.clone(),
             prefix: Some(prefix.into()),
+        }
+    }
+
+    /// Returns the flow of the unread requests on this address's open connections. `previous` is the
+    /// class of the connection's last request, or `None` for a stream of HTTP/2.
+    ///
+    /// Behind a proxy, one address stands for all clients. If the address were one flow, a backend's
+    /// next publish would wait among the TLS handshakes of a storm, or among thousands of polls.
+    #[must_use]
+    pub fn on_open_connection(self, previous: Option<Class>) -> Self {
+        let kind = previous.map_or(0, |class| class as u8 + 1);
+        Self {
+            hash: xxh3_64_with_seed(&[kind], self.hash.into()) as u32,
+            ..self
         }
     }
 

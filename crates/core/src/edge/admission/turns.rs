@@ -67,9 +67,9 @@ impl<T> ClassQueue<T> {
         self.taken = self.taken.wrapping_add(1);
         let (ticket, task) = match self.out_of_turn(now) {
             Some(ticket) => (ticket, self.tasks.remove(ticket)?),
-            // Behind a proxy all handshakes are one flow. The queue alternates between the flow's oldest
-            // and newest handshake, so that a client that connects after a burst does not wait for the
-            // whole burst.
+            // Behind a proxy all new connections are one flow. The queue alternates between the flow's
+            // oldest and newest handshake, so that a client that connects after a burst does not wait
+            // for the whole burst.
             None if self.class == Class::Handshake && self.taken.is_multiple_of(2) => {
                 self.tasks.pop_newest(now)?
             }
