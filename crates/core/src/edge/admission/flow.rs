@@ -16,11 +16,11 @@ const BACKEND_WEIGHT: u64 = 2;
 
 /// The client that a piece of work is for, identified by its credential, or else by its IP address.
 ///
-/// One client's publishes can form several flows, by topic prefix. The default value stands for the
-/// node's own work.
+/// One client's publishes can form several flows, by topic prefix, and an address's unread requests
+/// form up to seven. The default value stands for the node's own work.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Flow {
-    /// A hash of the source and the prefix.
+    /// A hash of the source, and of the prefix or the kind of connection.
     hash: u32,
     tenant: TenantId,
     source: Source,
@@ -129,7 +129,8 @@ impl Flow {
     /// class of the connection's last request, or `None` for a stream of HTTP/2.
     ///
     /// Behind a proxy, one address stands for all clients. If the address were one flow, a backend's
-    /// next publish would wait among the TLS handshakes of a storm, or among thousands of polls.
+    /// next publish would wait among the TLS handshakes of a storm, or among thousands of polls. That
+    /// can still happen if the proxy gives the publish a new connection, or one that last polled.
     #[must_use]
     pub fn on_open_connection(self, previous: Option<Class>) -> Self {
         let kind = previous.map_or(0, |class| class as u8 + 1);
