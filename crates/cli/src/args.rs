@@ -15,6 +15,7 @@ mod quota;
 mod rules;
 mod snapshot;
 mod state;
+mod time;
 mod token;
 mod topic;
 
@@ -31,7 +32,7 @@ pub use bench::*;
 pub use cluster::*;
 pub use diagnostics::*;
 pub use erase::*;
-pub use fanfare_core::rule::{parse_age as age, parse_duration as duration};
+pub use fanfare_core::rule::parse_age as age;
 pub use hook::*;
 pub use message::*;
 pub use monitoring::*;
@@ -41,6 +42,7 @@ pub use quota::*;
 pub use rules::*;
 pub use snapshot::*;
 pub use state::*;
+pub use time::duration;
 pub use token::*;
 pub use topic::*;
 

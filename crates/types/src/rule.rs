@@ -15,7 +15,7 @@ mod ranges;
 mod text;
 
 pub use definitions::{DEFINITIONS, Definition, Kind, PatternRules, Value};
-pub use text::{age, parse_age, parse_duration, size};
+pub use text::{age, may_mean_months, parse_age, parse_duration, size};
 
 /// Where a topic's messages are stored, and what an ack guarantees (docs/contract.md).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

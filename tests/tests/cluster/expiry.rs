@@ -11,7 +11,7 @@ use fanfare_tests::wire::session::Node;
 use tokio::time::{Instant, sleep};
 
 use super::actions::{attempt, publish, values};
-use crate::support::{TIMEOUT, contains, post_text, succeeds, wait_for_metric};
+use crate::support::{TIMEOUT, contains, piped, post_text, succeeds, wait_for_metric};
 
 pub(super) const AGE: Duration = Duration::from_secs(30);
 
@@ -50,6 +50,23 @@ pub(super) async fn only_left(node: &Node, topic: &str, expected: &[&str]) -> Re
         },
     )
     .await
+}
+
+#[test]
+fn a_month_is_not_silently_taken_for_a_minute() -> Result<()> {
+    with_fleet(async |cluster| {
+        let node = cluster.node(0);
+        let refused = piped(node, &["topic", "set", "fleet.*", "--value-age=3M"]).await?;
+        ensure!(refused.code == Some(2), "{}", refused.stderr);
+        contains(&refused.stderr, &["minutes or months"])?;
+
+        // Released versions accept the unit in these flags.
+        let warning = ["warning: the `M` in `1M` means minutes"];
+        let rule = piped(node, &["topic", "set", "run.*", "--end-after=1M"]).await?;
+        contains(&rule.done()?.stderr, &warning)?;
+        let status = piped(node, &["cluster", "status", "--wait=1M"]).await?;
+        contains(&status.done()?.stderr, &warning)
+    })
 }
 
 #[test]

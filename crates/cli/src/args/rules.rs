@@ -5,6 +5,8 @@ use clap::{Arg, ArgGroup, ArgMatches, Args, Command, Error, FromArgMatches, valu
 use fanfare_core::level::ON_DISK;
 use fanfare_core::rule::{DEFINITIONS, Definition, Kind, PatternRules, Value, parse_age};
 
+use super::time::warn_of_months;
+
 /// The rules that were given as flags. `FOR_PATTERN` adds those that only a pattern can have.
 #[derive(Clone, Debug, Default)]
 pub struct RuleFlags<const FOR_PATTERN: bool = false>(pub PatternRules);
@@ -39,8 +41,11 @@ impl<const FOR_PATTERN: bool> FromArgMatches for RuleFlags<FOR_PATTERN> {
     }
 }
 
-fn flag(rule: &Definition) -> Arg {
-    let delay = |raw: &str| raw.parse().map(Value::Delay);
+fn flag(rule: &'static Definition) -> Arg {
+    let delay = |raw: &str| {
+        let delay = rule.parse_delay(raw).map(Value::Delay);
+        delay.inspect(|_| warn_of_months(raw))
+    };
     let (unit, parser): (_, ValueParser) = match rule.kind {
         Kind::Word { words, .. } => (
             "WORD",

@@ -142,11 +142,10 @@ pub struct SnapshotPrune {
 
 /// Parses `--keep-within`. Units ignore case, so a month written as `1M` would keep one minute.
 fn time_to_keep(raw: &str) -> Result<Duration, String> {
-    let time = duration(raw)?;
     if raw.trim_end().ends_with('M') {
         return Err("`M` is ambiguous: write `30d` for a month, or `1m` for a minute".to_owned());
     }
-    Ok(time)
+    duration(raw)
 }
 
 /// Create a cluster from a snapshot, or load the shards that a running cluster has lost.

@@ -24,7 +24,7 @@ pub fn rules(rules: &PatternRules) -> Value {
 pub fn set_rule(pattern: &mut PatternRules, name: &str, value: &Value) -> Result<(), String> {
     let rule = Definition::named(name).ok_or_else(|| unknown(name))?;
     if !value.is_null() {
-        let value = read(rule.kind, value).map_err(|why| format!("`{name}`: {why}"))?;
+        let value = read(rule, value).map_err(|why| format!("`{name}`: {why}"))?;
         rule.set(pattern, value);
     }
     Ok(())
@@ -41,9 +41,9 @@ fn unknown(name: &str) -> String {
     }
 }
 
-fn read(kind: Kind, value: &Value) -> Result<rule::Value, String> {
+fn read(definition: &Definition, value: &Value) -> Result<rule::Value, String> {
     let text = value.as_str();
-    Ok(match kind {
+    Ok(match definition.kind {
         Kind::Word { words, .. } => {
             let why = || format!("expected \"{}\"", words.join("\" or \""));
             let word = text.filter(|word| words.contains(word));
@@ -63,7 +63,7 @@ fn read(kind: Kind, value: &Value) -> Result<rule::Value, String> {
         }
         Kind::Delay(_) => {
             let why = r#"expected "off", or a time with its unit in quotes, such as "10s""#;
-            rule::Value::Delay(text.ok_or(why)?.parse()?)
+            rule::Value::Delay(definition.parse_delay(text.ok_or(why)?)?)
         }
         Kind::Switch(_) => {
             let why = "expected true or false, without quotes";

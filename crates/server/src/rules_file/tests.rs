@@ -23,6 +23,7 @@ fn a_mistake_is_reported_with_its_line_and_cause() {
         ("retain_age = 30d", 3, "not valid TOML"),
         ("retain_age = “30d”", 3, "typographic quotes"),
         ("retain_age = '1M'", 3, "minutes or months"),
+        ("value_age = '6M'", 3, "minutes or months"),
         ("retain_count = 10.000", 3, "whole number"),
         ("\nretain_count = 0", 4, "from 1 to"),
         ("class = 'disk'", 3, "\"durable\" or \"ephemeral\""),

@@ -4,11 +4,21 @@ use std::fmt;
 use std::time::Duration;
 
 use super::{BadRule, Definition, Kind, PatternRules, PushAfter, Value};
+use crate::level::VALUE_AGES;
 
 impl Definition {
     /// Returns the name of the rule's flag.
     pub fn flag(&self) -> String {
         self.name.replace('_', "-")
+    }
+
+    /// Parses the value of a rule of the kind [`Kind::Delay`].
+    pub fn parse_delay(&self, raw: &str) -> Result<PushAfter, String> {
+        // Released versions accept `M` as minutes for the older rules, so existing files may have it.
+        if self.level >= VALUE_AGES {
+            refuse_months(raw)?;
+        }
+        raw.parse()
     }
 }
 
@@ -114,13 +124,23 @@ pub fn age(time: Duration) -> String {
 
 /// Parses a retention period. This is stricter than [`parse_duration`], because a mistake drops messages.
 pub fn parse_age(raw: &str) -> Result<Duration, String> {
-    // In a node's configuration file, `M` means months.
+    refuse_months(raw)?;
+    parse_duration(raw)
+}
+
+/// Returns true if a time has the unit `M`. [`parse_duration`] reads that unit as minutes, but in a
+/// node's configuration file it means months.
+pub fn may_mean_months(raw: &str) -> bool {
     let mut units = raw.split(|c: char| c.is_ascii_digit());
-    if units.any(|unit| unit.trim() == "M") {
+    units.any(|unit| unit.trim() == "M")
+}
+
+fn refuse_months(raw: &str) -> Result<(), String> {
+    if may_mean_months(raw) {
         let why = "is it minutes or months? Write `m` for minutes, and days for months, as in 30d";
         return Err(format!("`{raw}`: {why}"));
     }
-    parse_duration(raw)
+    Ok(())
 }
 
 /// Parses numbers with units, such as `500ms`, `90s`, `24h`, `7d`, `1 day` or `1h30m`.
