@@ -195,7 +195,7 @@ impl Everywhere {
         tokio::select! { biased;
             response = Box::pin(call(client.clone())) => response.map_err(admin_error),
             () = wait_until_unresponsive(clock, client, ping_timeout) => {
-                Err(AdminError::Unreachable("it does not respond: its process may be stuck".to_owned()))
+                Err(AdminError::Unreachable("it does not respond: it may be overloaded or stuck".to_owned()))
             }
             () = clock.sleep(NODE_TIMEOUT) => {
                 Err(AdminError::NoAnswer(format!("no answer within {} s", NODE_TIMEOUT.as_secs())))

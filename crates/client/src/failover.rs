@@ -99,7 +99,8 @@ impl Failover {
     }
 }
 
-const NO_RESPONSE: &str = "it accepts connections but does not answer: its process may be stuck";
+const NO_RESPONSE: &str =
+    "it accepts connections but does not answer: it may be overloaded or stuck";
 
 /// Pings a node with the cheapest request. Any response counts, except one that sends the client
 /// elsewhere.

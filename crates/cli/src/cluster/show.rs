@@ -22,6 +22,14 @@ fn is_running(survey: &Survey, node: &NodeOverview) -> bool {
     node.alive || survey.faults.iter().any(|fault| fault.involves(node.id))
 }
 
+/// Returns true if the other nodes reach a node that gave the survey neither a report nor an error.
+fn is_late(survey: &Survey, node: &NodeOverview) -> bool {
+    let is_accounted_for = survey.views.contains_key(&node.id)
+        || survey.readiness.contains_key(&node.id)
+        || survey.remarks.contains_key(&node.id);
+    node.alive && node.state != Some(NodeState::Gone) && !is_accounted_for
+}
+
 /// Returns the node's state, taking the faults and its own readiness report into account.
 fn state_in(survey: &Survey, node: &NodeOverview) -> &'static str {
     let alive = is_running(survey, node);
@@ -80,6 +88,14 @@ pub(super) fn status_text(survey: &Survey, all: bool) -> String {
     }
     for node in nodes.iter().filter(shown) {
         let name = name_of(overview, node.id);
+        if is_late(survey, node) {
+            let address = &node.addresses.grpc;
+            text.push_str(&format!(
+                "{name} did not respond in time, so its warnings are missing. It may be \
+                 overloaded, or {address} may be unreachable from here. To wait longer for the \
+                 node, give --grpc only its URL\n"
+            ));
+        }
         if node.state == Some(NodeState::Draining) && !is_running(survey, node) && !node.is_edge() {
             text.push_str(&format!("{name} was stopped and has not come back\n"));
         }
@@ -323,7 +339,19 @@ mod tests {
     fn survey<const N: usize>(readiness: [(NodeId, Option<String>); N]) -> Survey {
         let mut survey = Survey::default();
         (survey.overview, survey.readiness) = (overview(), readiness.into());
+        survey.views = [(NodeId(1), 12), (NodeId(2), 12)].into();
         survey
+    }
+
+    #[test]
+    fn a_running_node_that_did_not_respond_in_time_is_named() {
+        let mut survey = survey([]);
+        survey.views.remove(&NodeId(1));
+        let text = status_text(&survey, false);
+        assert!(text.contains("\nalpha did not respond in time"), "{text}");
+        assert!(text.contains("h1:9090 may be unreachable"), "{text}");
+        survey.overview.nodes[0].alive = false;
+        assert!(!status_text(&survey, false).contains("in time"));
     }
 
     #[test]
