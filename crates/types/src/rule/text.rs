@@ -14,7 +14,7 @@ impl Definition {
 
     /// Parses the value of a rule of the kind [`Kind::Delay`].
     pub fn parse_delay(&self, raw: &str) -> Result<PushAfter, String> {
-        // Released versions accept `M` as minutes for the older rules, so existing files may have it.
+        // Released versions accept `M` as minutes for the older rules, so a refusal would break files.
         if self.level >= VALUE_AGES {
             refuse_months(raw)?;
         }
