@@ -90,12 +90,13 @@ def medians(results: Results, figures: list[Figure]) -> list[str]:
 
 
 def ratios(results: Results, figures: list[Figure]) -> list[str]:
-    """Divides fanfare's figures by those of the other set-up. A ratio is bold if fanfare is behind."""
+    """Divides fanfare's figures by those of the other set-up. A ratio is bold if fanfare is clearly behind."""
     cells = {}
     for title, row, field, _ in figures:
         for other, own in PAIRS.items():
             if ratio := paired(results.get((row, own), []), results.get((row, other), []), field):
-                is_behind = ratio.mean < 1 if field == "per_s" else ratio.mean > 1
+                disadvantage = 1 / ratio.mean if field == "per_s" else ratio.mean
+                is_behind = disadvantage > (ratio.margin or 1)
                 column = f"{SYSTEMS[own].title} / {SYSTEMS[other].title}"
                 cells[title, column] = f"**{ratio}**" if is_behind else str(ratio)
     return table(cells)
