@@ -4,11 +4,17 @@ import { join } from "node:path";
 
 /** @typedef {import("./story.mjs").Library} Library */
 
+/**
+ * These libraries set a timer with a negative delay if a deadline passes while they wait for the CPU. The timer works, and
+ * Node's warning about it is no error of the reader.
+ */
+const NODE_FLAGS = ["--disable-warning=TimeoutNegativeWarning"];
+
 /** @param {string} clients The folder `clients` of the release, with its npm packages. @returns {Library} */
 export const javascript = (clients) => ({
   name: "JavaScript",
   transports: ["ws", "sse", "poll"],
-  command: (...args) => [process.execPath, join(import.meta.dirname, "reader.mjs"), join(clients, "js"), ...args],
+  command: (...args) => [process.execPath, ...NODE_FLAGS, join(import.meta.dirname, "reader.mjs"), join(clients, "js"), ...args],
 });
 
 /** @param {string} clients @param {string} interpreter One that has the library's dependencies. @returns {Library} */
