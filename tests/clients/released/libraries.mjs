@@ -5,8 +5,8 @@ import { join } from "node:path";
 /** @typedef {import("./story.mjs").Library} Library */
 
 /**
- * These libraries set a timer with a negative delay if a deadline passes while they wait for the CPU. The timer works, and
- * Node's warning about it is no error of the reader.
+ * The JavaScript libraries of ebf37a7c and 572365dc set a timer with a negative delay if a deadline passes while they wait
+ * for the CPU. The timer works, but Node's warning would count as an error of the reader.
  */
 const NODE_FLAGS = ["--disable-warning=TimeoutNegativeWarning"];
 
