@@ -1,4 +1,5 @@
-# The steps of .ci/run as parallel jobs. The quick checks come first, so that a typo does not start the slow ones.
+# The steps of .ci/run as parallel jobs. Each has a machine of its own, so some run more than .ci/run has time for.
+# The quick checks come first, so that a typo does not start the slow ones.
 name: CI
 
 on:

@@ -46,7 +46,8 @@ async def prepare(project: Project, tool: str, reconnects: int) -> bool:
     return (await check(project, "installed", project.install())
             and (ONLY not in "transcripts"
                  or await check(project, "transcripts", conform(project, tool, "--once", "--at-once", "2")))
-            and (not reconnects or await check(project, "torture", conform(project, tool, *torture))))
+            and (not reconnects or ONLY not in "torture"
+                 or await check(project, "torture", conform(project, tool, *torture))))
 
 
 async def set_stage(project: Project, cluster: Cluster) -> Stage:
