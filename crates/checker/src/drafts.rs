@@ -41,6 +41,8 @@ pub(crate) struct Draft {
     refused: u32,
     /// The position in its first ack.
     pub(crate) acked: Option<Position>,
+    /// True if its first ack said that the key was known already.
+    is_ack_duplicate: bool,
     /// Where it was first seen in the newest epoch that has it.
     placed: Option<(TopicId, Position)>,
 }
@@ -49,6 +51,13 @@ impl Draft {
     /// Returns true if every attempt was rejected, so the draft must not be stored (C9).
     pub(crate) fn is_refused(&self) -> bool {
         self.refused == self.attempts
+    }
+
+    /// Returns true if it may have been lost with an epoch, and then stored again. The publisher's
+    /// node resends a draft with a key until the ack, so that can happen within one attempt.
+    pub(crate) fn may_be_stored_again(&self, lost_epoch: u64) -> bool {
+        let is_kept = |ack: Position| ack.epoch <= lost_epoch || self.is_ack_duplicate;
+        self.attempts > 1 || (self.keyed && !self.acked.is_some_and(is_kept))
     }
 
     /// Returns true if it was seen in a slot.
@@ -105,6 +114,7 @@ impl Drafts {
             attempts: 0,
             refused: 0,
             acked: None,
+            is_ack_duplicate: false,
             placed: None,
         });
         draft.attempts += 1;
@@ -125,9 +135,11 @@ impl Drafts {
         }
     }
 
-    pub(crate) fn acked(&mut self, draft: DraftId, at: Position) {
-        if let Some(draft) = self.drafts.get_mut(&draft) {
-            draft.acked.get_or_insert(at);
+    pub(crate) fn acked(&mut self, draft: DraftId, at: Position, is_duplicate: bool) {
+        if let Some(draft) = self.drafts.get_mut(&draft)
+            && draft.acked.is_none()
+        {
+            (draft.acked, draft.is_ack_duplicate) = (Some(at), is_duplicate);
         }
     }
 

@@ -55,7 +55,7 @@ impl ContractChecker {
             offset,
             class,
             reached,
-            ..
+            duplicate,
         } = &line.event
         else {
             return;
@@ -110,7 +110,7 @@ impl ContractChecker {
             slot.acked.get_or_insert(line.t);
             slot.durable |= *reached == Reached::Durable;
         });
-        self.drafts.acked(attempt.draft, at);
+        self.drafts.acked(attempt.draft, at, *duplicate);
     }
 
     pub(super) fn refused(&mut self, line: &Line, op: u64, code: &str, outcome: &str) {

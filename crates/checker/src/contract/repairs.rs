@@ -155,11 +155,9 @@ fn check(
                 format!("{reader}: went from {from} to {to}, over {at}, which it lacks")
             });
         }
-        // A lost draft that is sent again may get its old offset. Until the ack, the publisher's
-        // node resends a draft with a key too, within the same attempt.
-        let was_acked = draft.acked.is_some_and(|ack| ack.epoch <= from.epoch);
-        let may_be_resent = draft.attempts > 1 || (draft.keyed && !was_acked);
-        if at > to && is_same == Some(true) && !may_be_resent && !may_repeat {
+        // A lost draft that is sent again may get its old offset.
+        let may_repeat = may_repeat || draft.may_be_stored_again(from.epoch);
+        if at > to && is_same == Some(true) && !may_repeat {
             return report.record_violation(Verdict::Repeated, &topic.name, || {
                 format!("{reader}: went from {from} to {to}, so it gets {at} a second time")
             });

@@ -109,21 +109,28 @@ fn a_reader_must_continue_at_the_seam() {
 #[test]
 fn a_lost_draft_that_its_node_has_resent_is_not_a_repeat() {
     // The reader had `d3`, and gets it again at the same offset of the new epoch.
-    let repeats = |is_keyed: bool, ack_epoch: u64| {
+    let repeats = |is_keyed: bool, ack_epoch: u64, has_survived: bool| {
         let mut history = repaired(ONE_LOSS);
         history.edit(|event| {
             if let Event::Publish { key, draft, .. } = event {
                 *key = is_keyed.then(|| draft.clone());
-            } else if let Event::Acked { op: 3, epoch, .. } = event {
-                *epoch = ack_epoch;
+            } else if let Event::Acked {
+                op: 3,
+                epoch,
+                duplicate,
+                ..
+            } = event
+            {
+                (*epoch, *duplicate) = (ack_epoch, has_survived);
             }
         });
         follow(&mut history, 2);
         history.check().count(Verdict::Repeated)
     };
-    assert_eq!(repeats(true, new(3).epoch), 0);
-    assert_eq!(repeats(true, at(3).epoch), 1);
-    assert_eq!(repeats(false, new(3).epoch), 1);
+    assert_eq!(repeats(true, new(3).epoch, false), 0);
+    assert_eq!(repeats(true, new(3).epoch, true), 1);
+    assert_eq!(repeats(true, at(3).epoch, false), 1);
+    assert_eq!(repeats(false, new(3).epoch, false), 1);
 }
 
 #[test]
