@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
 use fanfare_checker::Trouble;
-use fanfare_workload::save;
 
 use super::clients::ENDLESS;
 use super::operate::Operator;
@@ -12,7 +11,7 @@ use super::operation::Operations;
 use super::pauses::pauses;
 use super::plan::Plan;
 use super::report::Outcome;
-use super::traffic::{self, Traffic};
+use super::traffic::Traffic;
 use super::{print_progress, status};
 use crate::process::{Process, Processes};
 use crate::wait;
@@ -66,13 +65,6 @@ pub async fn run_on(
     let (mut outcome, lines) = traffic.finish().await?;
     outcome.pauses = pauses(&lines, &windows, plan.shards);
     outcome.keeps_leaders = plan.balanced;
-    if let Some(dir) = &plan.dir {
-        save(
-            dir,
-            &lines,
-            &traffic::setup(plan, plan.nodes.min(3), &nodes),
-        )?;
-    }
     Ok(outcome)
 }
 

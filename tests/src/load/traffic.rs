@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use fanfare_checker::{Event, Line, RunSettings};
 use fanfare_workload::{
-    Balancer, Environment, EventLog, Node, PublisherOptions, SubscriberOptions, verify,
+    Balancer, Environment, EventLog, Node, PublisherOptions, SubscriberOptions, save, verify,
 };
 
 use super::clients::{Clients, RULE_TIMEOUT, record_replicas};
@@ -123,6 +123,9 @@ impl Traffic {
         let mut lines = self.events().take();
         lines.retain(is_checked);
         let run = setup(&self.plan, replicas, &self.endpoints().all());
+        if let Some(dir) = &self.plan.dir {
+            save(dir, &lines, &run)?;
+        }
         let mut outcome = Outcome::new(&lines, verify(&lines, run), behind);
         outcome.through_edges = self.plan.edges > 0;
         if self.plan.people > 0 {
@@ -133,7 +136,7 @@ impl Traffic {
 }
 
 /// Describes the cluster's configuration for the checker. `serving` are the nodes that clients use.
-pub(super) fn setup(plan: &Plan, replicas: usize, serving: &[Node]) -> RunSettings {
+fn setup(plan: &Plan, replicas: usize, serving: &[Node]) -> RunSettings {
     let edges = serving.iter().filter(|_| plan.edges > 0);
     let run = RunSettings {
         edge_nodes: edges.map(|node| node.edge.clone()).collect(),
