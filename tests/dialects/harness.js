@@ -44,9 +44,11 @@ export async function startCluster({ env, toml } = {}) {
   const { nodes, init, addEdge, stop } = await startNodes({ env: { FANFARE_SHUTDOWN__GRACE: "1s", ...env }, toml });
   after(stop);
   await init();
+  // A command tries the next address if a node is slow or not ready, and an edge node refuses changes to the cluster.
+  const storage = nodes.slice(0, 3);
   // The balancer would make these transfers half a minute later, in the middle of the tests. On a busy machine, a publish
   // without an idempotency key can then end with an unknown outcome.
-  for (const shard of range(0, 2)) await cli(nodes, ["cluster", "transfer", `${shard}`, nodes[shard].name]);
+  for (const shard of range(0, 2)) await cli(storage, ["cluster", "transfer", `${shard}`, nodes[shard].name]);
   // A command that asks every node, such as `fanfare sessions`, fails while another test's edge node is joining.
   const inTurn = oneAtATime();
   return {
@@ -55,7 +57,7 @@ export async function startCluster({ env, toml } = {}) {
     addEdge: (settings) => inTurn(() => addEdge(settings)),
 
     /** Runs a `fanfare` command with every permission, and returns its output. */
-    cli: (...args) => inTurn(() => cli(nodes, args)),
+    cli: (...args) => inTurn(() => cli(storage, args)),
 
     /** Ends and restarts each node in turn. Awaits `progress` while the node is down, and again when it is ready. */
     async restartEach(signal, progress) {
