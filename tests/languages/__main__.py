@@ -102,6 +102,8 @@ async def main(args: argparse.Namespace) -> bool:
         projects = [Project(language, scratch) for language in LANGUAGES if language.name in args.names]
         if not all(await asyncio.gather(*(prepare(project, args.conform, args.reconnects) for project in projects))):
             return False
+        if ONLY in ("installed", "transcripts", "torture"):
+            return True
         options = Options(os.environ["FANFARE_BIN"], sorted(os.sched_getaffinity(0)), scale=1, edge=False,
                           many_tokens=False, control=False, settings={})
         cluster = Cluster(stack, options, size=3, logs=None)
