@@ -41,7 +41,7 @@ pub(crate) struct Draft {
     refused: u32,
     /// The position in its first ack.
     pub(crate) acked: Option<Position>,
-    /// True if its first ack said that the key was known already.
+    /// True if the draft's first ack said that the key was known already.
     is_ack_duplicate: bool,
     /// Where it was first seen in the newest epoch that has it.
     placed: Option<(TopicId, Position)>,
@@ -53,8 +53,8 @@ impl Draft {
         self.refused == self.attempts
     }
 
-    /// Returns true if it may have been lost with an epoch, and then stored again. The publisher's
-    /// node resends a draft with a key until the ack, so that can happen within one attempt.
+    /// Returns true if the draft may have been lost with an epoch, and stored again. The publisher's
+    /// node resends a draft with a key until the ack, so one attempt can store it twice.
     pub(crate) fn may_be_stored_again(&self, lost_epoch: u64) -> bool {
         let is_kept = |ack: Position| ack.epoch <= lost_epoch || self.is_ack_duplicate;
         self.attempts > 1 || (self.keyed && !self.acked.is_some_and(is_kept))
