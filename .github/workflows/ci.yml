@@ -1,4 +1,4 @@
-# The steps of .ci/run as parallel jobs. Each has a machine of its own, so some run more than .ci/run has time for.
+# The steps of .ci/run as parallel jobs. Each job has a machine of its own, so there is time for some of .ci/nightly too.
 # The quick checks come first, so that a typo does not start the slow ones.
 name: CI
 
